@@ -156,9 +156,24 @@ pub(crate) const HANDSHAKES_WAITING_MAX: usize = 10_000;
 /// Decompressed size of a batch whose schema ids are checked on the shard thread, and of one that
 /// can be checked at all.
 #[cfg(feature = "http-api")]
-pub(crate) const SCHEMA_BATCH_BYTES_INLINE: usize = 8 << 20;
+pub(crate) const SCHEMA_BATCH_BYTES_INLINE: usize = 4 << 20;
 #[cfg(feature = "http-api")]
 pub(crate) const SCHEMA_BATCH_BYTES_MAX: usize = 256 << 20;
+
+/// The bytes that the shard thread decompresses or parses for one request: about 10 ms with gzip.
+pub(crate) const INLINE_VALIDATION_BYTES_MAX: u64 = 4 << 20;
+
+/// The requests that are validated or recompressed at once. The rest of the pool serves the disk.
+pub(crate) const VALIDATION_JOBS_MAX: usize = COLD_READERS_MAX / 2;
+
+/// The topics that are created or reconfigured without a pause, at about 0.1 ms each.
+pub(crate) const TOPICS_PER_STEP: usize = 200;
+
+/// The replicas whose retention is applied without a pause. Each may have to begin a segment.
+pub(crate) const RETENTION_REPLICAS_PER_STEP: usize = 32;
+
+/// A response with more entries than this is encoded on another thread.
+pub(crate) const INLINE_RESPONSE_ENTRIES_MAX: usize = 20_000;
 
 /// Threads that wait for cold reads: enough to keep a disk busy.
 pub(crate) const COLD_READERS_MAX: usize = 8;
@@ -184,6 +199,16 @@ pub(crate) const RESPONSE_BYTES_HIGH: usize = 32 << 10;
 /// Above this many bytes of responses in memory, over all connections, records are sent from files
 /// only. It is twice the tail cache, whose buffers most responses share.
 pub(crate) const RESPONSE_MEMORY_BYTES_MAX: usize = 64 << 20;
+
+/// While that memory is used up, a fetch returns records of this many partitions. Each keeps a file
+/// open until it is sent.
+pub(crate) const PARTITIONS_FROM_FILES_MAX: usize = 32;
+
+/// Unsent bytes that a connection may hold, however short of memory the node is.
+pub(crate) const SMALL_RESPONSE_BYTES: usize = 64 << 10;
+
+/// How long a client may leave a larger response unread while the node is short of memory.
+pub(crate) const UNREAD_RESPONSE_CHECK: Duration = Duration::from_secs(2);
 
 /// How long a shutdown waits for the syncs of cached records, before it transfers leaderships.
 pub(crate) const SHUTDOWN_CACHE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -641,6 +666,15 @@ pub(crate) const SATURATION_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A lower memory limit counts as this one, below which the budgets would not hold one request.
 pub(crate) const MEMORY_BYTES_MIN: usize = 64 << 20;
+
+/// Another thread repeats a heartbeat that is this old, which is one and a half Raft ticks.
+pub(crate) const HEARTBEAT_LATE: Duration = Duration::from_millis(150);
+
+/// A shard thread that uses no CPU time for this long gets no heartbeat repeated.
+pub(crate) const PROGRESS_SAMPLE: Duration = Duration::from_millis(20);
+
+/// A shard thread that computes for this long without a heartbeat counts as being in an endless loop.
+pub(crate) const BUSY_STEP_MAX: Duration = Duration::from_secs(5);
 
 /// How often the watchdog samples the shard thread.
 pub(crate) const WATCHDOG_INTERVAL: Duration = Duration::from_millis(500);

@@ -30,6 +30,7 @@ mod recover;
 mod repair;
 mod runtime;
 mod saturation;
+mod scheduler;
 mod security;
 mod shares;
 mod storage;

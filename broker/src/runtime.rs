@@ -13,6 +13,7 @@ use tokio::runtime::{Builder, Runtime};
 pub(crate) fn build(name: &str, blocking_threads: usize) -> io::Result<Runtime> {
     let runtime = Builder::new_current_thread()
         .enable_all()
+        .on_thread_park(crate::scheduler::turns::on_idle)
         .max_blocking_threads(blocking_threads)
         .thread_keep_alive(Duration::MAX)
         .thread_name(name)

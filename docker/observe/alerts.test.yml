@@ -60,3 +60,19 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, consumergroup: billing, topic: orders}
             exp_annotations: {summary: "group billing has a growing consumer lag of 23007 in orders"}
+  - interval: 1m
+    input_series:
+      - series: thalweg_shard_stall_seconds{job="thalweg", instance="a:9644", cause="Fetch"}
+        values: 0.9x10
+      - series: thalweg_shard_stall_seconds{job="thalweg", instance="a:9644", cause="CreateTopics"}
+        values: 0.9 0.9 0x8
+      - series: thalweg_elections_total{job="thalweg", instance="a:9644"}
+        values: 0 500x90
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: ShardStalls
+        exp_alerts:
+          - exp_labels: {severity: warning, job: thalweg, instance: "a:9644", cause: Fetch}
+            exp_annotations: {summary: "Fetch keeps delaying all clients of a:9644"}
+      - eval_time: 65m
+        alertname: ElectionsGoOn

@@ -78,3 +78,79 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} failed to compact a partition; check its log"
+      - alert: UploadsFail
+        expr: increase(thalweg_tiered_failures_total{job="thalweg", kind="copy"}[10m]) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot upload segments to tiered storage; check its log"
+      - alert: NodeHasProblem
+        expr: thalweg_problems{job="thalweg"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}; run thalweg cluster health"
+      - alert: MemoryRunsOut
+        expr: process_resident_memory_bytes{job="thalweg"} > 0.9 * thalweg_memory_limit_bytes{job="thalweg"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses over 90 % of its memory limit; see thalweg_memory_bytes"
+      - alert: TooManyProducers
+        expr: thalweg_producer_ids{job="thalweg"} > 0.9 * thalweg_producer_ids_limit{job="thalweg"}
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is near its limit of producer ids; reuse producers, or add memory"
+      - alert: CertificateExpires
+        expr: thalweg_certificate_expiry_timestamp_seconds{job="thalweg"} - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "a certificate of the {{ $labels.listener }} listener on {{ $labels.instance }} expires within two weeks"
+      - alert: ShardStalls
+        expr: thalweg_shard_stall_seconds{job="thalweg"} > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cause }} keeps delaying all clients of {{ $labels.instance }}"
+      - alert: HeartbeatsTimeOut
+        expr: increase(thalweg_peer_timeouts_total{job="thalweg"}[15m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps losing the heartbeats of another node; its log says which"
+      - alert: ElectionsGoOn
+        expr: sum(increase(thalweg_elections_total{job="thalweg"}[10m])) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "leaders have kept changing for an hour; unless nodes are being restarted or replicas moved, run thalweg cluster health"
+      - alert: LinkFails
+        expr: thalweg_link_partitions{job="thalweg", state="failed"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "link {{ $labels.link }} cannot copy {{ $labels.topic }}; run thalweg link status"
+      - alert: LinkFallsBehind
+        expr: thalweg_link_lag_records{job="thalweg"} > 10000 and delta(thalweg_link_lag_records{job="thalweg"}[15m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "link {{ $labels.link }} has a growing lag of {{ $value }} in {{ $labels.topic }}"
+      - alert: WorkerDown
+        expr: up{job="thalweg-flow"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the worker {{ $labels.instance }} is unreachable"
+      - alert: JobStopped
+        expr: max by (job_name) (thalweg_flow_job_running) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "job {{ $labels.job_name }} is not running; run thalweg-flow describe"
+      - alert: JobFallsBehind
+        expr: thalweg_flow_source_lag > 10000 and delta(thalweg_flow_source_lag[15m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "job {{ $labels.job_name }} has a growing lag of {{ $value }} in {{ $labels.table }}"

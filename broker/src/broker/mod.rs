@@ -1,6 +1,7 @@
 //! Start and shutdown of the broker.
 
 mod listeners;
+mod service_manager;
 mod services;
 mod storage;
 
@@ -28,8 +29,10 @@ use crate::fluvio;
 use crate::http;
 use crate::lifecycle::Phase;
 use crate::limits::COLD_READERS_MAX;
+use crate::scheduler::turns::take_turns;
 use crate::storage::data_dir::{DataDir, predates_class_check, refuse_foreign};
 use crate::storage::privileges::drop_privileges;
+use crate::task::spawn_urgent;
 
 /// Runs a node until it receives a stop signal or its storage fails.
 pub(crate) fn start(options: &StartOptions) -> ExitCode {
@@ -41,7 +44,7 @@ pub(crate) fn start(options: &StartOptions) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             print_line(&mut io::stderr(), &format!("thalweg: {error:#}"));
-            ExitCode::FAILURE
+            service_manager::exit_code(&error)
         }
     }
 }
@@ -122,7 +125,9 @@ async fn serve(
     shard: Shard<RealDisk>,
     clock: Clock,
 ) -> anyhow::Result<()> {
+    spawn_urgent(take_turns());
     let mut stop = StopSignals::install()?;
+    service_manager::ignore_hangups()?;
     let env = Environment {
         clock,
         config: Rc::new(config),
@@ -150,6 +155,7 @@ async fn serve(
             Ok(tasks) => accepting = Some(tasks),
             Err(error) => return error,
         }
+        service_manager::report_ready("waiting for other nodes");
         services.cluster.keep_waiting().await
     };
     tokio::select! {
@@ -179,6 +185,7 @@ async fn serve(
     services.cluster.announce_serving().await;
     http.serve().await;
     announce(&services, &data, &http, profile);
+    service_manager::report_ready("serving");
     let failure = tokio::select! {
         () = stop.wait() => None,
         reason = lifecycle.failed() => Some(reason),

@@ -159,9 +159,10 @@ impl Services {
     /// Starts the tasks that keep the listeners' signing keys and certificates current.
     pub(super) fn start_security(&self) {
         let config = Rc::clone(&self.env.config);
+        let clock = self.env.clock;
         jwks::start_refresh(config.all_listener_security());
         spawn_local(async move {
-            watch_certificates(config.certificates()).await;
+            watch_certificates(config.certificates(), clock).await;
         });
     }
 
@@ -228,9 +229,11 @@ impl Hooks for Services {
         }
     }
 
-    fn topic_removed(&self, topic: &TopicImage) {
-        self.transforms.topic_removed(topic.id);
-        self.coordinators.topic_removed(topic);
+    fn topics_removed(&self, topics: &[&TopicImage]) {
+        for topic in topics {
+            self.transforms.topic_removed(topic.id);
+        }
+        self.coordinators.topics_removed(topics);
     }
 
     fn serve_forwarded(&self, request: Forward) -> Pin<Box<dyn Future<Output = Bytes>>> {

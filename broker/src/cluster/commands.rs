@@ -13,7 +13,7 @@ use thalweg_replica::{Acks, DiskProblem, Origin};
 
 use super::Cluster;
 use super::native_steps::HostSteps;
-use crate::task::spawn_local;
+use crate::task::{pause, spawn_local};
 
 /// Turns a command into the records that carry it out.
 type Decide<'a> = Box<dyn FnOnce(&Controller<'_>) -> Vec<MetadataRecord> + 'a>;
@@ -98,6 +98,7 @@ impl Cluster {
         decide: Decide<'_>,
     ) -> Result<(), CommandError> {
         let command_guard = Arc::clone(&self.command_lock).lock_owned().await;
+        pause().await;
         if !self.is_controller() {
             return Err(CommandError::NotController);
         }

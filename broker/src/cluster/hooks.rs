@@ -22,8 +22,8 @@ pub(crate) trait Hooks {
     /// The local replicas of deleted topics are about to be removed.
     fn removing_replicas(&self, groups: &[GroupId]);
 
-    /// A topic's route and replicas are gone.
-    fn topic_removed(&self, topic: &TopicImage);
+    /// The routes and replicas of these topics are gone.
+    fn topics_removed(&self, topics: &[&TopicImage]);
 
     /// Handles a request that another node forwarded to the controller. An empty response closes
     /// the client's connection.

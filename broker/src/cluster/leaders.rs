@@ -75,12 +75,12 @@ impl Cluster {
         index: PartitionIndex,
         partition: &PartitionImage,
     ) -> PartitionState {
-        let leadership = self.leadership(TopicPartition {
+        let leadership = self.leadership_for_clients(TopicPartition {
             topic: topic.view_of.unwrap_or(topic.id),
             partition: index,
         });
 
-        let live = |broker: &BrokerId| self.is_live(*broker);
+        let live = |broker: &BrokerId| self.is_available(*broker);
         let offline = partition.brokers().filter(|broker| !live(broker)).collect();
         match leadership {
             Some(leadership) => PartitionState {
@@ -240,13 +240,13 @@ impl Cluster {
     /// A partition's leader, if it is known and reachable.
     pub(crate) fn leader_of(&self, topic: &str, partition: i32) -> Option<BrokerId> {
         let route = self.route(topic)?;
-        let leadership = self.leadership(TopicPartition {
+        let leadership = self.leadership_for_clients(TopicPartition {
             topic: route.id,
             partition: PartitionIndex(partition),
         });
         leadership
             .map(|leader| leader.broker)
-            .filter(|&leader| self.is_live(leader))
+            .filter(|&leader| self.is_available(leader))
     }
 
     /// The partitions of a coordinator topic that this node may be responsible for. A client that
@@ -254,7 +254,7 @@ impl Cluster {
     pub(crate) fn without_remote_leader(&self, route: &TopicRoute) -> Vec<i32> {
         let all = (0..).zip(&route.locations).map(|(partition, _)| partition);
         let has_remote_leader = |partition: &i32| {
-            let leadership = self.leadership(TopicPartition {
+            let leadership = self.leadership_for_clients(TopicPartition {
                 topic: route.id,
                 partition: PartitionIndex(*partition),
             });
@@ -374,7 +374,10 @@ impl Cluster {
         let all_led = async {
             loop {
                 let changed = self.leaders_changed.notified();
-                remaining.retain(|&partition| !self.has_live_leader(partition));
+                while remaining
+                    .pop_if(|last| self.has_live_leader(*last))
+                    .is_some()
+                {}
                 if remaining.is_empty() {
                     return;
                 }
@@ -382,6 +385,7 @@ impl Cluster {
             }
         };
         if timeout(NEW_LEADERS_TIMEOUT, all_led).await.is_err() {
+            remaining.retain(|&partition| !self.has_live_leader(partition));
             tracing::warn!(
                 "{} partitions have no leader yet: a majority of their replicas is unreachable",
                 remaining.len()

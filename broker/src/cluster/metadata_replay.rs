@@ -16,8 +16,9 @@ use thalweg_model::{Offset, Tick, Uuid};
 use thalweg_replica::{CacheLimits, Isolation};
 
 use super::{Cluster, TopicRoute, TopicRules};
-use crate::limits::MAINTENANCE_INTERVAL;
+use crate::limits::{MAINTENANCE_INTERVAL, TOPICS_PER_STEP};
 use crate::partition::wait::WaitCondition;
+use crate::task::{pause, spawn_local};
 
 /// A deadline that never expires.
 const NEVER: Tick = Tick(u64::MAX >> 16);
@@ -159,8 +160,10 @@ impl Cluster {
             self.reconcile_peers();
         }
 
-        for topic in &changes.topics_removed {
-            self.remove_topic(topic);
+        let removed = changes.topics_removed.iter().map(|topic| &**topic);
+        let removed: Vec<_> = removed.filter(|topic| self.remove_topic(topic)).collect();
+        if !removed.is_empty() {
+            self.call_hook(|hooks| hooks.topics_removed(&removed));
         }
         let touched = changes.topics_created.iter().chain(&changes.topics_changed);
         for topic in sources_first(touched) {
@@ -168,22 +171,39 @@ impl Cluster {
         }
 
         let image = self.image();
+        let mut reconfigured = Vec::new();
         for resource in &changes.configs {
             match resource {
-                ConfigResource::Topic(name) => {
-                    if let Some(topic) = image.topic(name) {
-                        self.reconcile_topic(topic);
-                    }
-                }
+                ConfigResource::Topic(name) => reconfigured.extend(image.topic(name)),
+                ConfigResource::Broker(id) if *id != self.broker => {}
                 ConfigResource::Broker(_) | ConfigResource::AllBrokers => {
                     self.reconcile_throttle_rate();
-                    for topic in sources_first(image.topics()) {
-                        self.reconcile_topic(topic);
-                    }
+                    reconfigured = image.topics().collect();
                 }
                 ConfigResource::ClientMetrics(_) | ConfigResource::Group(_) => {}
             }
         }
+
+        let mut reconfigured = sources_first(reconfigured.into_iter());
+        for topic in reconfigured.by_ref().take(TOPICS_PER_STEP) {
+            self.reconcile_topic(topic);
+        }
+        let remaining: Vec<_> = reconfigured.map(|topic| topic.id).collect();
+        if !remaining.is_empty() {
+            spawn_local(Rc::clone(self).reconfigure(remaining));
+        }
+    }
+
+    /// Applies the current settings to many topics, between other work.
+    async fn reconfigure(self: Rc<Self>, topics: Vec<Uuid>) {
+        for id in topics {
+            pause().await;
+            if let Some(topic) = self.image().topic_by_id(id) {
+                self.reconcile_topic(topic);
+                self.partitions.schedule_flush();
+            }
+        }
+        self.image_changed.notify_waiters();
     }
 
     /// Reconciles a topic's local replicas, settings and route with the image.
@@ -274,9 +294,10 @@ impl Cluster {
         });
     }
 
-    fn remove_topic(self: &Rc<Self>, topic: &TopicImage) {
+    /// Returns whether the topic had a route.
+    fn remove_topic(self: &Rc<Self>, topic: &TopicImage) -> bool {
         let Some(route) = self.routes.borrow_mut().remove(topic.id) else {
-            return;
+            return false;
         };
         let own = if route.is_view() {
             &[][..]
@@ -294,7 +315,7 @@ impl Cluster {
         }
         self.drop_obsolete_of(topic.id);
         self.leaders.borrow_mut().forget(topic.id);
-        self.call_hook(|hooks| hooks.topic_removed(topic));
+        true
     }
 
     /// Waits until the image has everything before an offset of the metadata log.

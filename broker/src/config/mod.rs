@@ -53,7 +53,7 @@ use thalweg_coordinator::transaction::{ClientVersion, TransactionConfig};
 use thalweg_coordinator::{GroupConfig, MigrationPolicy};
 use thalweg_credentials::sasl::initial_users::InitialUser;
 use thalweg_metadata::MetadataImage;
-use thalweg_metadata::config::{ConfigLayers, StaticConfigs};
+use thalweg_metadata::config::{ConfigLayers, ConfigResource, StaticConfigs};
 use thalweg_metadata::record::Role;
 use thalweg_metadata::start::encoding::decode;
 use thalweg_metadata::start::{
@@ -188,8 +188,8 @@ impl BrokerConfig {
             settings.set("log.dirs", &data, Origin::CommandLine("--data"));
         }
 
-        let warnings =
-            providers::resolve(&mut settings, &environment).map_err(ConfigError::Invalid)?;
+        let warnings = providers::resolve_for_node(&mut settings, &environment)
+            .map_err(ConfigError::Invalid)?;
         if !options.join.is_empty() {
             join::join(&mut settings, &options.join);
         }
@@ -785,6 +785,23 @@ impl BrokerConfig {
             append_timeout_ms: unsigned("request.timeout.ms"),
             level: ClientVersion::Second,
         }
+    }
+
+    /// The shortest time between two assignments of a group, whose `kind` is `consumer` or `share`.
+    pub(crate) fn assignment_interval_ms(
+        &self,
+        image: &MetadataImage,
+        kind: &str,
+        group: &str,
+    ) -> u64 {
+        let key = format!("{kind}.assignment.interval.ms");
+        let own = image
+            .configs(&ConfigResource::Group(group.into()))
+            .get(&*key);
+        let own = own.and_then(|value| value.trim().parse().ok());
+        let millis =
+            own.unwrap_or_else(|| self.layers(image).broker_integer(&format!("group.{key}")));
+        u64::try_from(millis).unwrap_or(0)
     }
 
     fn layers<'a>(&'a self, image: &'a MetadataImage) -> ConfigLayers<'a> {

@@ -11,14 +11,16 @@ use thalweg_coordinator::transaction::NamedPartition;
 use thalweg_coordinator::{
     Append, DeletedTopic, Effects, GroupId as GroupName, GroupShard, ShardLoader, group_partition,
 };
+use thalweg_metadata::image::TopicImage;
 use thalweg_model::batch::{CheckedBatch, StoredBatch};
 use thalweg_model::{
-    BrokerId, ErrorCode, LeaderEpoch, Now, Offset, PartitionIndex, Tick, Timestamp, Uuid,
+    BrokerId, ErrorCode, LeaderEpoch, Now, Offset, PartitionIndex, Tick, Timestamp,
 };
 use thalweg_wire::codec::EncodeError;
 
 use super::Coordinators;
 use super::instances::{InstanceId, Instances, Kind, PendingReply};
+use crate::task::pause;
 
 /// Name of the topic that group coordinators keep their state in.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -113,7 +115,9 @@ impl Coordinators {
         group: &GroupName,
         request: impl FnOnce(&mut GroupShard, Now, ReplyToken) -> Effects,
     ) -> Result<PendingReply<Reply>, ErrorCode> {
-        self.submit(self.partition_of_group(group)?, request).await
+        let submitted = self.submit(self.partition_of_group(group)?, request).await;
+        pause().await;
+        submitted
     }
 
     /// Calls a group's coordinator, and returns its partition with the result of the call.
@@ -122,6 +126,7 @@ impl Coordinators {
         group: &GroupName,
         call: impl FnOnce(&mut GroupShard, Now) -> T,
     ) -> Result<(i32, T), ErrorCode> {
+        pause().await;
         let partition = self.partition_of_group(group)?;
         Ok((partition, self.call(partition, call).await?))
     }
@@ -158,6 +163,7 @@ impl Coordinators {
             return Ok(());
         };
         for partition in self.cluster.without_remote_leader(&route) {
+            pause().await;
             self.call(partition, |shard: &mut GroupShard, _| call(shard))
                 .await?;
         }
@@ -174,13 +180,16 @@ impl Coordinators {
         stale.map(|(name, id)| DeletedTopic { name, id }).collect()
     }
 
-    /// Deletes the committed offsets of a deleted topic. Other coordinators do so when they load.
-    pub(super) fn forget_topic_offsets(self: &Rc<Self>, name: &str, id: Uuid) {
-        let name = name.into();
-        let topic = [DeletedTopic { name, id }];
+    /// Deletes the committed offsets of deleted topics. Other coordinators do so when they load.
+    pub(super) fn forget_topic_offsets(self: &Rc<Self>, topics: &[&TopicImage]) {
+        let deleted = topics.iter().map(|topic| DeletedTopic {
+            name: (&*topic.name).into(),
+            id: topic.id,
+        });
+        let deleted: Vec<_> = deleted.collect();
         for partition in self.groups.ready() {
             self.apply_if_loaded(partition, |shard: &mut GroupShard, now| {
-                shard.topics_deleted(now, &topic)
+                shard.topics_deleted(now, &deleted)
             });
         }
     }

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::{Coordinators, markers};
 use crate::limits::COORDINATOR_LOAD_TIMEOUT;
 use crate::partition::appends::{AppendWait, Outcome};
-use crate::task::spawn_local;
+use crate::task::{pause, spawn_local};
 
 /// The appends, replies and jobs that one step of a coordinator produces.
 pub(crate) type EffectsOf<K> = Effects<<K as Kind>::Record, <K as Kind>::Reply, <K as Kind>::Job>;
@@ -434,6 +434,7 @@ async fn report_outcomes<K: Kind>(
     mut outcomes: mpsc::UnboundedReceiver<(AppendId, Option<AppendWait>)>,
 ) {
     while let Some((id, wait)) = outcomes.recv().await {
+        pause().await;
         let ended = match wait {
             Some(wait) => ended(wait.outcome(&coordinators.partitions).await),
             None => AppendResult::Failed(AppendFailure::TooLarge),
@@ -493,6 +494,7 @@ pub(crate) async fn run_timers<K: Kind>(coordinators: Rc<Coordinators>) {
                 let expiry = coordinators.clock.for_expiry().wall;
                 coordinators
                     .apply_if_loaded::<K>(partition, |machine, now| machine.on_tick(now, expiry));
+                pause().await;
             }
         }
     }

@@ -76,9 +76,9 @@ impl Coordinators {
     }
 
     /// Deletes the committed offsets and the share state of a deleted topic.
-    pub(crate) fn topic_removed(self: &Rc<Self>, topic: &TopicImage) {
-        self.forget_topic_offsets(&topic.name, topic.id);
-        self.forget_topic_shares(topic.id);
+    pub(crate) fn topics_removed(self: &Rc<Self>, topics: &[&TopicImage]) {
+        self.forget_topic_offsets(topics);
+        self.forget_topic_shares(&topics.iter().map(|topic| topic.id).collect());
     }
 }
 

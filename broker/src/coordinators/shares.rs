@@ -1,5 +1,6 @@
 //! The share coordinators, one for each partition of `__share_group_state`.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use thalweg_coordinator::runtime::{Append, AppendFailure, AppendId, BatchError};
@@ -87,10 +88,10 @@ impl Kind for ShareStateShard {
 
 impl Coordinators {
     /// Deletes the share state of a deleted topic. Other coordinators do so when they load.
-    pub(super) fn forget_topic_shares(self: &Rc<Self>, id: Uuid) {
+    pub(super) fn forget_topic_shares(self: &Rc<Self>, ids: &BTreeSet<Uuid>) {
         for partition in self.share_states.ready() {
             self.apply_if_loaded(partition, |shard: &mut ShareStateShard, now| {
-                shard.delete_topics(now, |topic| topic == id)
+                shard.delete_topics(now, |topic| ids.contains(&topic))
             });
         }
     }

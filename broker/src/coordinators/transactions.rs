@@ -14,7 +14,7 @@ use thalweg_wire::codec::EncodeError;
 
 use super::instances::{InstanceId, Instances, Kind};
 use super::{Coordinators, markers};
-use crate::task::spawn_local;
+use crate::task::{pause, spawn_local};
 
 /// Name of the topic that transaction coordinators keep their state in.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
@@ -124,6 +124,7 @@ impl Coordinators {
             return Ok(());
         };
         for partition in self.cluster.without_remote_leader(&route) {
+            pause().await;
             self.call(partition, |shard: &mut TransactionShard, _| visit(shard))
                 .await?;
         }

@@ -30,6 +30,7 @@ use crate::net::pace::Pace;
 use crate::net::piece::Piece;
 use crate::net::stream::Stream;
 use crate::security::Authentication;
+use crate::task::{in_turns, pause};
 
 /// The largest request, as in Fluvio.
 const FRAME_BYTES_MAX: usize = 32 << 20;
@@ -174,6 +175,7 @@ impl Connection {
             readable = self.stream.readable(), if may_read => {
                 readable?;
                 self.receive()?;
+                pause().await;
             }
             Some(ended) = self.in_flight.join_next() => ended.map_err(End::Failed)??,
             () = self.session.fluvio.partitions.capacity_available(), if !may_read => {}
@@ -260,20 +262,20 @@ impl Connection {
         match self.kind {
             ListenerKind::Admin => {
                 let response = admin::handle(session, header, body);
-                self.in_flight.spawn_local(response);
+                self.in_flight.spawn_local(in_turns(response));
             }
             ListenerKind::Data => {
                 // Produce requests are appended in the order of their arrival.
                 let turn = session.turn_of(&header);
                 let response = data::handle(session, header, body, turn);
-                self.in_flight.spawn_local(response);
+                self.in_flight.spawn_local(in_turns(response));
             }
         }
     }
 
     fn send(&mut self) -> Result<(), End> {
         for frame in self.session.outbox.take() {
-            self.output.push(vec![Piece::Bytes(frame)]);
+            self.output.push(vec![Piece::Bytes(frame)], 0);
         }
         while self.is_sending() {
             match self.output.try_send(&mut self.stream) {

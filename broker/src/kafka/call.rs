@@ -8,6 +8,7 @@ use bytes::{Bytes, BytesMut};
 use thalweg_wire::frame::response_frame;
 use thalweg_wire::header::RequestHeader;
 use thalweg_wire::{Request, Response};
+use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use super::KafkaApi;
@@ -16,6 +17,7 @@ use super::audit::denials::{DenialSink, Denials};
 pub(super) use super::client::Client;
 use super::inspect::Inspection;
 use super::rights::Rights;
+use crate::limits::INLINE_RESPONSE_ENTRIES_MAX;
 use crate::net::piece::Piece;
 use crate::records::write::Order;
 use crate::telemetry::audit::Actor;
@@ -112,6 +114,10 @@ impl Outcome {
         correlation_id: i32,
     ) -> Self {
         kafka.metrics.requests.record_errors(response);
+        Self::encoded(response, version, correlation_id)
+    }
+
+    fn encoded<R: Response>(response: &R, version: i16, correlation_id: i32) -> Self {
         match response_frame(response, version, correlation_id) {
             Ok(frame) => Self::bytes(frame.freeze()),
             Err(error) => Self::Close(format!("cannot encode the response: {error}")),
@@ -213,7 +219,20 @@ impl Call {
     /// Decodes and authorizes the request, then runs an asynchronous handler.
     pub(crate) fn respond_later<R, F>(self, handle: impl FnOnce(R, Caller) -> F) -> Reply
     where
-        R: Authorize<Response: 'static>,
+        R: Authorize<Response: Send + 'static>,
+        F: Future<Output = R::Response> + 'static,
+    {
+        self.respond_large(handle, |_| 0)
+    }
+
+    /// The same for a response that may have so many `entries` that another thread has to encode it.
+    pub(crate) fn respond_large<R, F>(
+        self,
+        handle: impl FnOnce(R, Caller) -> F,
+        entries: fn(&R::Response) -> usize,
+    ) -> Reply
+    where
+        R: Authorize<Response: Send + 'static>,
         F: Future<Output = R::Response> + 'static,
     {
         match self.decode::<R>() {
@@ -231,12 +250,26 @@ impl Call {
                     if let Some(complete) = complete {
                         complete(&mut response);
                     }
-                    caller.respond(&response, &header, false)
+                    if entries(&response) <= INLINE_RESPONSE_ENTRIES_MAX {
+                        return caller.respond(&response, &header, false);
+                    }
+                    if let Some(denials) = &caller.denials {
+                        denials.settle(&response, false);
+                    }
+                    caller.kafka.metrics.requests.record_errors(&response);
+                    let (version, id) = (header.version, header.correlation_id);
+                    encode_elsewhere(Box::new(move || Outcome::encoded(&response, version, id)))
+                        .await
                 })
             }
             Err(outcome) => Reply::Now(outcome),
         }
     }
+}
+
+async fn encode_elsewhere(encode: Box<dyn FnOnce() -> Outcome + Send>) -> Outcome {
+    let encoded = spawn_blocking(encode).await;
+    encoded.unwrap_or_else(|error| Outcome::Close(format!("cannot encode the response: {error}")))
 }
 
 impl std::fmt::Debug for Reply {

@@ -16,6 +16,7 @@ use super::inspect::Inspection;
 use super::{KafkaApi, api, audit, request_quota};
 use crate::metrics::RequestStamp;
 use crate::net::channel::Frame;
+use crate::scheduler::turns::attribute_to;
 
 /// Parses a request's header. Returns its stamp for metrics, and either the call or an immediate
 /// outcome.
@@ -68,6 +69,7 @@ fn read_header(frame: &mut BytesMut) -> Result<RequestHeader, Outcome> {
 /// log level the span costs one comparison.
 pub(crate) fn perform(call: Call) -> Reply {
     let header = &call.header;
+    attribute_to(header.key.spec().name);
     // The documented filter `thalweg::net=debug` selects connections, requests and ACL denials.
     let span = tracing::debug_span!(
         target: "thalweg::net::dispatch",

@@ -26,6 +26,7 @@ use super::{KafkaApi, throttle_field};
 use crate::net::piece::Piece;
 use crate::peers::subjects;
 use crate::security::Authentication;
+use crate::task::pause;
 
 /// The time allowed for a response, on top of the request's own wait time.
 const RESPONSE_GRACE: Duration = Duration::from_secs(10);
@@ -124,7 +125,9 @@ impl LocalClient {
         request: &R,
         version: i16,
     ) -> Result<R::Response, RequestError> {
-        self.submit(request, version).reply().await
+        let response = self.submit(request, version).reply().await;
+        pause().await;
+        response
     }
 
     /// Executes a request on `broker`, or on this node if `None`. `wait` is the request's own
@@ -160,6 +163,7 @@ impl LocalClient {
         frame: BytesMut,
         wait: Duration,
     ) -> Option<Bytes> {
+        pause().await;
         let Some(broker) = broker.filter(|&broker| broker != self.kafka.cluster.node_id()) else {
             return respond(&self.kafka, &self.peer, frame).await;
         };

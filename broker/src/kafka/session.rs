@@ -27,6 +27,8 @@ use crate::net::channel::{Channel, Demand};
 use crate::net::close_reason::CloseReason;
 use crate::net::drain::Drain;
 use crate::net::stream::Stream;
+use crate::scheduler::turns::is_turn_over;
+use crate::task::pause;
 
 struct Session<'a> {
     /// None on the controller listener.
@@ -125,6 +127,9 @@ impl Session<'_> {
         // connection.
         let muted_until = self.peer.throttled_until();
         if has_more && self.may_dispatch() {
+            // A fetch that found too little has to begin its wait before other tasks append.
+            self.collect_completed().await?;
+            self.connection.send(self.is_idle()).await?;
             // Requests that complete immediately never yield, and would starve the shard thread's
             // other connections.
             yield_now().await;
@@ -161,6 +166,7 @@ impl Session<'_> {
             readable = self.connection.readable(), if may_read => {
                 readable?;
                 self.connection.receive()?;
+                pause().await;
             }
             () = self.kafka.partitions.capacity_available(), if !may_read => {}
             () = drain_changed.as_mut() => drain_changed.set(drain.changed()),
@@ -263,7 +269,8 @@ impl Session<'_> {
         }
     }
 
-    /// Dispatches complete frames. Returns true if it stopped because no more requests may start.
+    /// Dispatches complete frames. Returns true if it stopped because no more requests may start, or
+    /// because the turn is over.
     fn dispatch_frames(&mut self) -> Result<bool, CloseReason> {
         while self.may_dispatch() {
             let (stamp, call) = match self.waiting.take() {
@@ -292,6 +299,9 @@ impl Session<'_> {
             self.stamps.push_back(stamp);
             self.connection.reserve(reply.memory());
             self.replies.push_back(reply);
+            if is_turn_over() {
+                break;
+            }
         }
 
         Ok(true)

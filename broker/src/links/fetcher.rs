@@ -30,6 +30,7 @@ use crate::config::BrokerConfig;
 use crate::limits::{LINK_FETCH_TIMEOUT, LINK_PAUSE, LINK_POLL, LINK_SYNC_INTERVAL};
 use crate::partition::Partitions;
 use crate::partition::appends::AppendWait;
+use crate::task::in_turns;
 
 /// An open mirror that this node leads.
 #[derive(Debug)]
@@ -70,7 +71,7 @@ impl MirrorFetcher {
         });
 
         let mut tasks = JoinSet::new();
-        tasks.spawn_local(Rc::clone(&state).metadata_loop());
+        tasks.spawn_local(in_turns(Rc::clone(&state).metadata_loop()));
         Running {
             state,
             _tasks: tasks,
@@ -149,8 +150,9 @@ impl MirrorFetcher {
                     if let Some((broker, _)) =
                         slot.leader.filter(|(broker, _)| brokers.insert(*broker))
                     {
-                        workers
-                            .spawn_local(Rc::clone(&self).fetch_loop(Rc::clone(&client), broker));
+                        workers.spawn_local(in_turns(
+                            Rc::clone(&self).fetch_loop(Rc::clone(&client), broker),
+                        ));
                     }
                 }),
                 Err(reason) => self.for_each(|_, slot| slot.interrupt(reason.to_string())),

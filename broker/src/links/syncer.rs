@@ -29,6 +29,7 @@ use crate::limits::{
     MAINTENANCE_INTERVAL,
 };
 use crate::random::random_uuid;
+use crate::task::in_turns;
 
 /// Notices about what is not copied, or the reason why the whole pass failed.
 type Notices = Result<Vec<String>, String>;
@@ -135,7 +136,7 @@ impl Links {
             ..LinkSyncer::new(&self.config, Arc::clone(link))?
         });
         let mut tasks = JoinSet::new();
-        tasks.spawn_local(Rc::clone(self).sync_loop(Rc::clone(&state)));
+        tasks.spawn_local(in_turns(Rc::clone(self).sync_loop(Rc::clone(&state))));
         syncers.insert(
             link.id,
             Running {

@@ -9,6 +9,8 @@ use rustix::process::{Pid, Resource, getrlimit};
 use rustix::thread::{CpuSet, sched_getaffinity};
 use rustix::time::{ClockId, clock_gettime};
 
+pub(crate) use crate::scheduler::stalls::own_thread_cpu;
+
 /// The unit of the CPU times in `/proc`.
 pub(crate) const CLOCK_TICK: Duration = Duration::from_millis(10);
 
@@ -50,9 +52,12 @@ impl Process {
     }
 }
 
-/// CPU time of the calling thread.
-pub(crate) fn own_thread_cpu() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
+/// The letter for the state of a thread of this process: `R` if it runs or waits for a core, and `D`
+/// if it sleeps uninterruptibly.
+pub(crate) fn thread_state(thread: Pid) -> Option<char> {
+    let path = format!("/proc/self/task/{}/stat", thread.as_raw_nonzero());
+    let stat = fs::read_to_string(path).ok()?;
+    stat.rsplit(')').next()?.trim_start().chars().next()
 }
 
 /// How long the calling thread has been runnable without a core; zero if the kernel does not report

@@ -8,13 +8,14 @@
 use std::net::Shutdown;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::{fs, thread};
+use std::thread;
 
 use rustix::thread::{Pid, gettid};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::limits::{ACCEPT_BACKLOG, WATCHDOG_INTERVAL, WATCHDOG_SAMPLES};
+use crate::metrics::process::thread_state;
 
 /// The state shared by the shard thread and the watchdog thread.
 #[derive(Debug, Default)]
@@ -97,8 +98,5 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Whether a thread sleeps uninterruptibly, unlike one that is busy or waits for a processor.
 fn waits_for_disk(thread: Pid) -> bool {
-    let path = format!("/proc/self/task/{}/stat", thread.as_raw_nonzero());
-    let stat = fs::read_to_string(path).unwrap_or_default();
-    let after_name = stat.rsplit(')').next().unwrap_or_default();
-    after_name.trim_start().starts_with('D')
+    thread_state(thread) == Some('D')
 }

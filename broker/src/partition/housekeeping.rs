@@ -6,11 +6,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use thalweg_log::GroupId;
+use thalweg_model::Now;
 use thalweg_replica::Shard;
 
 use super::Partitions;
-use crate::limits::{DIRECTORY_CHECK, DIRECTORY_CHECK_PARTITIONS};
+use crate::limits::{DIRECTORY_CHECK, DIRECTORY_CHECK_PARTITIONS, RETENTION_REPLICAS_PER_STEP};
 use crate::storage::data_dir::DataDir;
+use crate::task::pause;
 
 /// Erasure can write the whole journal, so frequent retention checks do not repeat it sooner. This
 /// is a little below their default interval.
@@ -23,13 +25,24 @@ pub(crate) async fn retention_loop(partitions: Rc<Partitions>) {
     loop {
         tokio::time::sleep(partitions.config.retention_check_interval()).await;
         let now = partitions.clock.for_expiry();
-        partitions.with_shard(|shard| shard.retain(now));
+        retain(&partitions, now).await;
         if now.tick >= erase_from {
             erase_from = now.tick.after_ms(ERASURE_INTERVAL_MS_MIN);
             partitions.with_shard(Shard::schedule_erasure);
         }
         partitions.with_shard(|shard| shard.start_checkpoint());
         partitions.run_effects();
+    }
+}
+
+/// Applies retention to all replicas, a few at a time.
+pub(super) async fn retain(partitions: &Partitions, now: Now) {
+    let all: Vec<_> =
+        partitions.with_shard(|shard| shard.partitions().map(|(group, _)| group).collect());
+    for groups in all.chunks(RETENTION_REPLICAS_PER_STEP) {
+        partitions.with_shard(|shard| shard.retain_some(groups, now));
+        partitions.run_effects();
+        pause().await;
     }
 }
 

@@ -9,7 +9,9 @@ mod compaction;
 mod group_commit;
 pub(crate) mod housekeeping;
 mod io_threads;
+pub(crate) mod lookups;
 mod mirrors;
+mod producer_limit;
 mod queries;
 mod retention_holds;
 pub(crate) mod scan;
@@ -128,6 +130,7 @@ impl Partitions {
         });
 
         worker::spawn(&partitions, finished);
+        spawn_local(producer_limit::limit_producers_loop(Rc::clone(&partitions)));
         Ok(partitions)
     }
 

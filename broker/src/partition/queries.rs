@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use thalweg_log::disk::cached_only::without_waiting;
 use thalweg_log::disk::{RealDisk, RealFile};
 use thalweg_log::partition::{Removals, TierCopy};
 use thalweg_log::producers::ProducerState;
@@ -30,7 +31,9 @@ impl Partitions {
     }
 
     pub(crate) fn prefer_extents(&self, request: &ReadRequest, read: &mut Read<RealDisk>) {
-        self.with_shard(|shard| shard.prefer_extents(request, read, TAIL_SENDFILE_BYTES_MIN));
+        let _served_from_memory = without_waiting(|| {
+            self.with_shard(|shard| shard.prefer_extents(request, read, TAIL_SENDFILE_BYTES_MIN));
+        });
     }
 
     pub(crate) fn marks(
@@ -128,6 +131,14 @@ impl Partitions {
 
     pub(crate) fn gauges(&self) -> Gauges {
         self.with_shard(|shard| shard.gauges())
+    }
+
+    pub(crate) fn elections(&self) -> u64 {
+        self.with_shard(|shard| shard.elections())
+    }
+
+    pub(crate) fn peer_timeouts(&self) -> u64 {
+        self.with_shard(|shard| shard.peer_timeouts())
     }
 
     pub(crate) fn cached_acknowledgements(&self) -> u64 {

@@ -10,6 +10,7 @@ use thalweg_replica::{AccessError, Isolation, Piece, ReadRequest};
 use tokio::task::{spawn_blocking, yield_now};
 
 use super::Partitions;
+use super::lookups::look_up;
 
 /// Bytes read between two yields: a few thousand records, about a millisecond.
 const STEP_BYTES: usize = 128 << 10;
@@ -42,7 +43,7 @@ impl Partitions {
         let mut from = self.with_shard(|shard| shard.marks(group, None))?.log_start;
         loop {
             let mut last = None;
-            for piece in self.pieces_from(group, from)? {
+            for piece in look_up(|| self.pieces_from(group, from)).await? {
                 let bytes = match piece {
                     Piece::Bytes(bytes) => bytes,
                     Piece::Extent(extent) => {

@@ -13,6 +13,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::Partitions;
+use super::lookups::look_up;
 use crate::limits::{
     SCRUB_DELAY, SCRUB_INDEX_PAUSE, SCRUB_PAUSE_FACTOR, SCRUB_PAUSE_MAX, SCRUB_STEP_BYTES,
 };
@@ -107,10 +108,11 @@ impl<'a> Pass<'a> {
             }
         }
 
-        let mut checked = partitions.with_shard(|shard| shard.check_aborted(group));
+        let mut checked =
+            look_up(|| partitions.with_shard(|shard| shard.check_aborted(group))).await;
         while matches!(checked, Ok(true)) {
             sleep(SCRUB_INDEX_PAUSE).await;
-            checked = partitions.with_shard(|shard| shard.check_aborted(group));
+            checked = look_up(|| partitions.with_shard(|shard| shard.check_aborted(group))).await;
         }
         self.has_failed = checked.is_err();
         partitions.run_effects();
@@ -132,7 +134,7 @@ impl Partitions {
         from: Offset,
         bytes_max: u64,
     ) -> Result<Option<(Scrubbed, Offset)>, ReadError> {
-        let step = self.with_shard(|shard| shard.scrub(group, from, bytes_max));
+        let step = look_up(|| self.with_shard(|shard| shard.scrub(group, from, bytes_max))).await;
         let Some(step) = step.inspect_err(|_| self.schedule_flush())? else {
             return Ok(None);
         };

@@ -8,7 +8,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Partitions;
-use super::housekeeping::checkpoint;
+use super::housekeeping::{checkpoint, retain};
 use crate::limits::{RECLAIM_INTERVAL, RESERVE_RELEASE_TIME_MAX, SPACE_CHECK_INTERVAL};
 use crate::storage::directories::Directories;
 use crate::storage::volume::{Volume, empty_segments};
@@ -55,7 +55,7 @@ impl Partitions {
     /// Applies retention and deletes obsolete files. Returns whether that itself needs more space.
     async fn try_to_free_space(&self) -> bool {
         let now = self.clock.for_expiry();
-        self.with_shard(|shard| shard.retain(now));
+        retain(self, now).await;
         self.flush();
 
         if self.with_shard(|shard| shard.needs_space()) {

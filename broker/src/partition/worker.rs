@@ -16,16 +16,16 @@ use super::group_commit::group_commit_timer;
 use super::io_threads::IoCompletion;
 use crate::limits::EMPTY_BLOCK_DELAY;
 use crate::peers::{LinkEvent, subjects};
-use crate::task::spawn_local;
+use crate::task::spawn_urgent;
 
 /// Starts the driver's tasks on the current local set.
 pub(crate) fn spawn(partitions: &Rc<Partitions>, done: UnboundedReceiver<IoCompletion>) {
     register_peer_handlers(partitions);
-    spawn_local(flush_when_work_arrives(Rc::clone(partitions)));
-    spawn_local(group_commit_timer(Rc::clone(partitions)));
-    spawn_local(handle_io_completions(Rc::clone(partitions), done));
-    spawn_local(timer_loop(Rc::clone(partitions)));
-    spawn_local(write_empty_block_when_idle(Rc::clone(partitions)));
+    spawn_urgent(flush_when_work_arrives(Rc::clone(partitions)));
+    spawn_urgent(group_commit_timer(Rc::clone(partitions)));
+    spawn_urgent(handle_io_completions(Rc::clone(partitions), done));
+    spawn_urgent(timer_loop(Rc::clone(partitions)));
+    spawn_urgent(write_empty_block_when_idle(Rc::clone(partitions)));
 }
 
 /// Passes peer messages to the shard. The writes that they cause share a block with all others of
@@ -55,6 +55,15 @@ fn register_peer_handlers(partitions: &Rc<Partitions>) {
                 let now = partitions.clock.now();
                 partitions.with_shard(|shard| shard.on_heartbeat(from, incarnation, now));
                 partitions.work_arrived.notify_one();
+            }
+        });
+
+    let weak = Rc::downgrade(partitions);
+    partitions
+        .peers
+        .on_notification(subjects::BUSY, move |caller, _| {
+            if let Some(partitions) = weak.upgrade() {
+                partitions.with_shard(|shard| shard.on_peer_busy(caller.identity.node));
             }
         });
 
@@ -205,9 +214,8 @@ impl Partitions {
                 to,
                 life: incarnation,
             } => {
-                // A failed send needs no handling: the peer notices the missing heartbeat.
                 let incarnation = Bytes::copy_from_slice(&incarnation.to_be_bytes());
-                let _lost = self.peers.notify(to, subjects::HEARTBEAT, incarnation);
+                self.peers.send_heartbeat(to, incarnation);
             }
             Effect::Remove(paths) => self.io.remove(paths),
             Effect::RemoveLog(removal) => self.io.remove_log(removal),

@@ -65,7 +65,7 @@ impl Duplex {
         self,
         mut handler: impl FnMut(Frame) -> F,
     ) -> io::Result<Infallible> {
-        let (read, mut write) = split(self.stream);
+        let (read, write) = split(self.stream);
         let mut frames = Frames::new(read, self.frame_bytes_max);
         let receive = async {
             let mut budget = YieldBudget::default();
@@ -77,7 +77,7 @@ impl Duplex {
             }
         };
         tokio::select! {
-            ended = self.outbox.write_to(&mut write) => ended,
+            ended = self.outbox.write_to(write) => ended,
             ended = receive => ended,
         }
     }

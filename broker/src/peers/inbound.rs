@@ -19,7 +19,7 @@ use super::outbox::Outbox;
 use super::stream::{ByteStream, Side};
 use super::{Caller, Peers, is_peer};
 use crate::limits::{ACCEPT_PAUSE, PEER_REQUESTS_MAX, PEER_UNIDENTIFIED_MAX};
-use crate::task::spawn_local;
+use crate::task::{spawn_local, spawn_urgent};
 
 /// How many distinct refusals are remembered, so that each is logged once.
 const REFUSALS_MAX: usize = 100;
@@ -47,7 +47,7 @@ pub(super) enum Port {
 
 pub(super) fn accept_one(peers: &Rc<Peers>, stream: TcpStream, address: SocketAddr, port: Port) {
     if peers.unidentified.get() < PEER_UNIDENTIFIED_MAX {
-        spawn_local(serve(Unidentified::new(peers), stream, address, port));
+        spawn_urgent(serve(Unidentified::new(peers), stream, address, port));
     } else {
         tracing::warn!(%address, "too many peer connections without a completed handshake");
     }

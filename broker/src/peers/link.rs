@@ -12,7 +12,7 @@ use thalweg_model::backoff::Backoff;
 use thalweg_model::{BrokerId, Uuid};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::AbortHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::duplex::Duplex;
 use super::hello::{self, HelloError};
@@ -23,7 +23,7 @@ use super::stream::{ByteStream, Side};
 use super::{Claim, LinkEvent, Peers};
 use crate::limits::{PEER_REDIAL_MAX, PEER_REDIAL_MIN};
 use crate::net::threads::Threads;
-use crate::task::spawn_local;
+use crate::task::spawn_urgent;
 
 /// Receives a response, which has no payload if the peer did not handle the request.
 type ResponseSender = oneshot::Sender<Option<Bytes>>;
@@ -40,6 +40,8 @@ pub(super) struct Link {
     pending: RefCell<BTreeMap<u64, ResponseSender>>,
     next_request_id: Cell<u64>,
     last_error: RefCell<Option<String>>,
+    /// Since when the peer has accepted connections whose handshakes fail.
+    pub(super) failing_handshake: Cell<Option<Instant>>,
     /// Ends both connections.
     disconnect: Notify,
     /// Ends the backoff, because the peer is probably reachable now.
@@ -67,6 +69,7 @@ impl Link {
             pending: RefCell::default(),
             next_request_id: Cell::new(0),
             last_error: RefCell::default(),
+            failing_handshake: Cell::default(),
             disconnect: Notify::new(),
             redial: Notify::new(),
             tasks: RefCell::default(),
@@ -75,7 +78,7 @@ impl Link {
         for class in ConnectionClass::ALL {
             let maintained =
                 Rc::clone(&link).maintain(Rc::downgrade(peers), Rc::clone(&peers.threads), class);
-            let task = spawn_local(maintained).abort_handle();
+            let task = spawn_urgent(maintained).abort_handle();
             link.tasks.borrow_mut().push(task);
         }
         link
@@ -132,6 +135,10 @@ impl Link {
 
     pub(super) fn last_error(&self) -> Option<String> {
         self.last_error.borrow().clone()
+    }
+
+    pub(super) fn urgent_outbox(&self) -> Arc<Outbox> {
+        Arc::clone(&self.urgent.outbox.borrow())
     }
 
     pub(super) fn can_send(&self, class: ConnectionClass) -> bool {
@@ -199,7 +206,8 @@ impl Link {
         }
     }
 
-    /// Tries each address in turn. If all fail, it returns the last error.
+    /// Tries each address in turn. If all fail, it returns the last error of an address that
+    /// has accepted the connection, or else the last error.
     async fn dial(
         &self,
         peers: &Weak<Peers>,
@@ -210,12 +218,21 @@ impl Link {
             .upgrade()
             .and_then(|peers| peers.announced_by(self.node));
         let addresses = self.location.borrow().candidates(announced.as_ref());
+        let mut has_responded = false;
         for address in addresses {
-            match self.dial_one(peers, class, &address).await {
-                Ok(stream) => return Ok(stream),
+            let is_accepted = Cell::new(false);
+            match self.dial_one(peers, class, &address, &is_accepted).await {
+                Ok(stream) => {
+                    self.failing_handshake.set(None);
+                    return Ok(stream);
+                }
+                Err(_) if has_responded && !is_accepted.get() => {}
                 Err(error) => last = HelloError::refused(format!("{address}: {error}")),
             }
+            has_responded |= is_accepted.get();
         }
+        let since = self.failing_handshake.get().unwrap_or_else(Instant::now);
+        self.failing_handshake.set(has_responded.then_some(since));
         Err(last)
     }
 
@@ -224,6 +241,7 @@ impl Link {
         peers: &Weak<Peers>,
         class: ConnectionClass,
         address: &str,
+        is_accepted: &Cell<bool>,
     ) -> Result<(Box<dyn ByteStream>, Uuid), HelloError> {
         let running = || {
             let peers = peers.upgrade();
@@ -231,7 +249,7 @@ impl Link {
         };
 
         let transport = running()?.transport.clone();
-        let (mut stream, remote) = transport.dial(address).await?;
+        let (mut stream, remote) = transport.dial_noting(address, is_accepted).await?;
         let authorize = |claim| {
             running()?
                 .authorize(self.node, remote.as_ref(), claim)
@@ -256,6 +274,8 @@ impl Link {
             return Err(HelloError::refused(mismatch));
         }
         if remote_identity.node != self.node {
+            // Another member has taken over the address, which says nothing about the peer.
+            is_accepted.set(false);
             return Err(HelloError::refused(format!(
                 "this is node {}",
                 remote_identity.node

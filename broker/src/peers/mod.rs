@@ -28,6 +28,7 @@ mod resolver;
 mod sasl;
 mod sniff;
 mod socket;
+mod stand_in;
 mod stream;
 pub(crate) mod subjects;
 #[cfg(test)]
@@ -59,6 +60,7 @@ use self::location::Location;
 use self::outbox::class_for;
 pub(crate) use self::request::RequestError;
 pub(crate) use self::sniff::is_peer;
+use self::stand_in::StandIn;
 pub(crate) use self::stream::{Remote, Transport};
 pub(crate) use self::tls::tls_transport;
 use self::traffic::Traffic;
@@ -94,6 +96,7 @@ pub(crate) struct Peers {
     identity: RefCell<Identity>,
     transport: Transport,
     threads: Rc<Threads>,
+    stand_in: StandIn,
     /// The largest frame that this node accepts.
     frame_bytes_max: usize,
     /// The limit of the bulk queue of each peer.
@@ -134,6 +137,7 @@ impl Peers {
             identity: RefCell::new(identity),
             transport,
             threads: Rc::default(),
+            stand_in: StandIn::default(),
             frame_bytes_max,
             bulk_bytes_max: crate::limits::PEER_BULK_BYTES_MAX,
             links: RefCell::default(),
@@ -256,6 +260,16 @@ impl Peers {
         self.link(node)?.last_error()
     }
 
+    /// Since when a node has accepted connections whose handshakes fail.
+    pub(crate) fn failing_handshake(&self, node: BrokerId) -> Option<Instant> {
+        self.link(node)?.failing_handshake.get()
+    }
+
+    /// Whether a node has a connection open to this one.
+    pub(crate) fn has_connected(&self, node: BrokerId) -> bool {
+        self.announced_by(node).is_some()
+    }
+
     /// Queues a message for a replica on another node. Returns false if the message was dropped.
     pub(crate) fn send(
         &self,
@@ -289,6 +303,17 @@ impl Peers {
             class_for(&payload),
             Outgoing::notification(subject, payload),
         )
+    }
+
+    /// Sends a heartbeat, and has it repeated if the calling thread is too busy to send the next.
+    pub(crate) fn send_heartbeat(&self, to: BrokerId, payload: Bytes) {
+        // A failed send needs no handling: the peer notices the missing heartbeat.
+        if self.notify(to, subjects::HEARTBEAT, payload.clone())
+            && let Some(link) = self.link(to)
+        {
+            self.stand_in
+                .on_heartbeat(to, &link.urgent_outbox(), payload);
+        }
     }
 
     /// Sends a request to a node, and waits for the response.

@@ -2,12 +2,16 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::fmt;
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
+use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
 use thalweg_cluster::peer::{ConnectionClass, Outgoing};
-use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::io::AsyncWrite;
 use tokio::sync::Notify;
 
 use crate::limits::{
@@ -37,6 +41,29 @@ pub(super) fn bytes_max(class: ConnectionClass, bulk_bytes_max: usize) -> usize 
 pub(super) struct Outbox {
     queue: Mutex<Queue>,
     pushed: Notify,
+    writer: Mutex<Option<Writer>>,
+}
+
+/// The sending half of an open connection.
+struct Writer {
+    stream: Pin<Box<dyn AsyncWrite + Send>>,
+    /// The connection's task.
+    task: Waker,
+}
+
+impl fmt::Debug for Writer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Writer")
+    }
+}
+
+/// Drops the writer with the connection's task, which closes the socket.
+struct Attached<'a>(&'a Outbox);
+
+impl Drop for Attached<'_> {
+    fn drop(&mut self) {
+        self.0.writer().take();
+    }
 }
 
 #[derive(Debug, Default)]
@@ -84,22 +111,51 @@ impl Outbox {
         }
     }
 
+    fn writer(&self) -> MutexGuard<'_, Option<Writer>> {
+        self.writer.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Writes queued messages until the stream fails.
     pub(super) async fn write_to(
         &self,
-        stream: &mut (impl AsyncWrite + Unpin),
+        stream: impl AsyncWrite + Send + 'static,
     ) -> io::Result<Infallible> {
+        *self.writer() = Some(Writer {
+            stream: Box::pin(stream),
+            task: Waker::noop().clone(),
+        });
+        let _attached = Attached(self);
+        loop {
+            poll_fn(|context| {
+                let mut writer = self.writer();
+                let writer = writer.as_mut().expect("it is attached");
+                writer.task.clone_from(context.waker());
+                self.write_queued(writer)
+            })
+            .await?;
+            self.pushed.notified().await;
+        }
+    }
+
+    /// Writes what the stream takes without waiting, from any thread. The connection's task writes
+    /// the rest, and meets any error again.
+    pub(super) fn write_now(&self) {
+        if let Some(writer) = &mut *self.writer() {
+            let _left_to_task = self.write_queued(writer);
+        }
+    }
+
+    fn write_queued(&self, Writer { stream, task }: &mut Writer) -> Poll<io::Result<()>> {
+        let context = &mut Context::from_waker(task);
         loop {
             let next = self.next();
             if next.is_empty() {
-                stream.flush().await?;
-                self.pushed.notified().await;
-                continue;
+                return stream.as_mut().poll_flush(context);
             }
             let slices: Vec<_> = next.iter().map(|piece| IoSlice::new(piece)).collect();
-            let written = stream.write_vectored(&slices).await?;
+            let written = ready!(stream.as_mut().poll_write_vectored(context, &slices))?;
             if written == 0 {
-                return Err(io::ErrorKind::WriteZero.into());
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
             self.consume(written);
         }

@@ -7,6 +7,7 @@ use std::thread::{self, ThreadId};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 
 use crate::net::stream::adopt;
 
@@ -28,7 +29,9 @@ impl Socket {
 
     fn on_current_thread(&mut self) -> io::Result<Pin<&mut TcpStream>> {
         let thread = thread::current().id();
-        if std::mem::replace(&mut self.thread, thread) != thread {
+        // The thread that stands in for heartbeats has no runtime, and only borrows the socket.
+        if self.thread != thread && Handle::try_current().is_ok() {
+            self.thread = thread;
             self.stream = self.stream.take().map(adopt).transpose()?;
         }
         let stream = self.stream.as_mut().ok_or(io::ErrorKind::NotConnected)?;

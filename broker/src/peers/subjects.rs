@@ -90,6 +90,11 @@ subjects! {
     CONTROLLER_ADDRESS = 72;
     /// Reserves an id for a node that joins without one: a `NodeIdRequest` and a `NodeIdResponse`.
     NODE_ID = 73;
+    /// The request is a node's id. If the responder reaches that node, the response is the byte 1
+    /// and the node's `Leads`. Otherwise it is empty.
+    LEADERSHIPS_OF = 74;
+    /// An empty notification that the sender's shard thread is in a long step.
+    BUSY = 90;
 }
 
 #[cfg(test)]

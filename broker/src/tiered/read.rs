@@ -16,6 +16,7 @@ use super::cache::{Cached, Key};
 use super::index::{Chunk, Index};
 use super::{TierError, Tiered, restored, spawn_background};
 use crate::limits::{TIER_CHUNK_BYTES, TIER_PREFETCH_CHUNKS};
+use crate::partition::lookups::look_up;
 
 /// A read from tiered storage.
 #[derive(Clone, Copy, Debug)]
@@ -323,7 +324,7 @@ impl Tiered {
             at = object.next;
         }
         if at < up_to {
-            let local = self.partitions.aborted(group, at, up_to)?;
+            let local = look_up(|| self.partitions.aborted(group, at, up_to)).await?;
             aborted.extend(local.into_iter().filter(is_new(at)));
         }
         Ok(aborted)
@@ -442,7 +443,8 @@ fn decode_list(name: &str, bytes: Bytes, expected: u32) -> Result<List, TierErro
     List::decode(bytes).ok_or_else(|| damaged(name, "it is malformed"))
 }
 
-/// Checks that downloaded batches are intact and cover exactly the expected offsets.
+/// Checks that downloaded batches are intact, in order, and end at the expected offset. Unless
+/// compaction has left gaps, that allows only one base offset for each.
 fn verify_batches(
     name: &str,
     bytes: Bytes,
@@ -453,7 +455,7 @@ fn verify_batches(
     while !rest.is_empty() {
         let batch = StoredBatch::split_first(&mut rest);
         let batch = batch.map_err(|error| damaged(name, &error.to_string()))?;
-        if batch.header().first_offset() != at {
+        if batch.header().first_offset() < at {
             return Err(damaged(name, "a batch has an unexpected base offset"));
         }
         at = batch.header().next_offset();

@@ -16,6 +16,7 @@ use super::pack::{Packed, pack};
 use super::restored::newest_list;
 use super::{TierError, Tiered};
 use crate::limits::TIER_COMMIT_POLL_INTERVAL;
+use crate::partition::lookups::look_up;
 
 /// The committed state of a partition that this node leads.
 struct LeaderState {
@@ -175,7 +176,8 @@ impl Tiered {
         id: TierList,
         leader: &LeaderState,
     ) -> Result<Option<Object>, TierError> {
-        let Some(copy) = self.partitions.next_to_tier(group, leader.epoch)? else {
+        let Some(copy) = look_up(|| self.partitions.next_to_tier(group, leader.epoch)).await?
+        else {
             return Ok(None);
         };
 

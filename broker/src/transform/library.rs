@@ -22,6 +22,7 @@ use tokio::sync::oneshot;
 
 use super::threads::ShareId;
 use super::{Transforms, compiler};
+use crate::partition::lookups::look_up;
 use crate::partition::scan::{ScanError, batches_of};
 use crate::peers::subjects;
 use crate::random::random_uuid;
@@ -285,7 +286,7 @@ impl Transforms {
             from_files: false,
         };
 
-        let read = self.partitions.read_at_replica(&request);
+        let read = look_up(|| self.partitions.read_at_replica(&request)).await;
         let pieces = read.map_err(ScanError::from)?.pieces;
         let find = move || {
             let batches = batches_of(pieces)?;

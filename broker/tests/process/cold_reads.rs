@@ -10,7 +10,7 @@ use thalweg_model::batch::StoredBatch;
 use crate::harness::{Broker, Client, THREADS, batch, eventually, fetch_request};
 
 /// More than the threads that read ahead for one response.
-const PARTITIONS: i32 = 5;
+pub(crate) const PARTITIONS: i32 = 5;
 const RECORD_BYTES: usize = 70_000;
 
 fn value(partition: i32, offset: i64) -> Vec<u8> {
@@ -18,7 +18,7 @@ fn value(partition: i32, offset: i64) -> Vec<u8> {
     unit.repeat(RECORD_BYTES / unit.len())
 }
 
-fn append(client: &mut Client, offset: i64) {
+pub(crate) fn append(client: &mut Client, offset: i64) {
     for partition in 0..PARTITIONS {
         let records = batch(&[value(partition, offset)], None);
         assert_eq!(
@@ -28,7 +28,7 @@ fn append(client: &mut Client, offset: i64) {
     }
 }
 
-fn evict(data: &Path) {
+pub(crate) fn evict(data: &Path) {
     for partition in 0..PARTITIONS {
         for entry in fs::read_dir(data.join(format!("t-{partition}"))).unwrap() {
             let file = File::open(entry.unwrap().path()).unwrap();
@@ -39,7 +39,7 @@ fn evict(data: &Path) {
 }
 
 /// Fetches from all partitions, checks the records and advances the offsets.
-fn fetch(client: &mut Client, offsets: &mut [i64], records_max: usize) {
+pub(crate) fn fetch(client: &mut Client, offsets: &mut [i64], records_max: usize) {
     let mut request = fetch_request("t", 0, 0);
     let partitions = (0..).zip(&*offsets).map(|(partition, &offset)| {
         let mut wanted = request.topics[0].partitions[0].clone();

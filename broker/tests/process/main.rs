@@ -9,6 +9,7 @@
 mod authorization;
 mod balancing;
 #[cfg(feature = "tiered-storage")]
+mod broken_links;
 mod bucket;
 #[cfg(feature = "jq")]
 mod built_in_steps;
@@ -59,6 +60,7 @@ mod lost_nodes;
 mod manual;
 mod member;
 mod memory;
+mod memory_limit;
 mod metrics;
 mod module_cache;
 mod moves;
@@ -68,6 +70,7 @@ mod network_threads;
 mod node_configs;
 mod node_ids;
 mod node_sasl;
+mod noisy;
 mod old_backups;
 mod old_data;
 mod pipelined;
@@ -83,6 +86,7 @@ mod schema_steps;
 mod secrets;
 mod secure;
 mod sequences;
+mod service_manager;
 mod share_dead_letters;
 mod shares;
 mod slow;

@@ -617,11 +617,17 @@ impl<D: Disk> Shard<D> {
     /// A follower deletes by time only what its leader has deleted, unless it is short of space:
     /// it may then be unable to store the leader's entry that says so.
     pub fn retain(&mut self, now: Now) {
+        self.retain_some(&Vec::from_iter(self.replicas.keys().copied()), now);
+    }
+
+    /// As [`Self::retain`], for those of these replicas that still exist.
+    #[doc(hidden)]
+    pub fn retain_some(&mut self, groups: &[GroupId], now: Now) {
         let mut advanced = Vec::new();
-        for replica in self.replicas.values_mut() {
-            if !replica.is_configured {
+        for group in groups {
+            let Some(replica) = self.replicas.get_mut(group).filter(|it| it.is_configured) else {
                 continue;
-            }
+            };
             let expires = replica.serving().is_some()
                 || replica.spec.config.tiering.is_some()
                 || replica.waits_for_room()
@@ -664,7 +670,10 @@ impl<D: Disk> Replica<D> {
     pub(crate) fn retain(&mut self, now: Now) -> io::Result<Removed> {
         let (up_to, committed) = self.removable();
         let limit = (self.below_hold(up_to), committed);
-        let removed = self.log.retention(now, limit)?;
+        let mut removed = self.log.retention(now, limit)?;
+        if removed.segments == 0 && self.serving().is_some() {
+            removed = self.log.expire_before_upload(now.wall, limit)?;
+        }
         self.has_obsolete_files |= removed.segments > 0;
         self.log.seal_to_tier(now, self.high_watermark)?;
         self.entries_removed();

@@ -50,6 +50,8 @@ impl<D: Disk> Shard<D> {
             if !leader.serving && index >= leader.first_entry && !replica.group.is_taking_over() {
                 starts_serving = true;
                 leader.serving = true;
+                let is_successor = leader.first_entry.0 > 1 && !replica.group.is_alone();
+                self.schedule.elections += u64::from(is_successor);
                 // All entries of earlier terms are now in the log.
                 leader.next_offset = replica.log.log_end();
                 self.effects.push(Effect::LeaderChanged(group));

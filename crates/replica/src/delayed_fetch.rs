@@ -6,6 +6,7 @@ use thalweg_log::GroupId;
 use thalweg_model::Tick;
 
 use crate::Isolation;
+use crate::limits::WAITER_GROUPS_INLINE_MAX;
 
 /// Identifies a waiting fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,6 +47,9 @@ pub(crate) struct Waiters {
     waiters: BTreeMap<WaiterId, Waiter>,
     by_group: BTreeSet<(GroupId, WaiterId)>,
     by_deadline: BTreeSet<(Tick, WaiterId)>,
+    /// Large fetches that have ended and are still in `by_group`. One record can wake hundreds of
+    /// them, so each later wait or tick removes one.
+    ended: Vec<(WaiterId, Vec<GroupId>)>,
 }
 
 impl Waiters {
@@ -60,6 +64,7 @@ impl Waiters {
         isolation: Isolation,
         deadline: Tick,
     ) -> WaiterId {
+        self.unindex_ended();
         self.next_id += 1;
         let id = WaiterId(self.next_id);
         self.by_group
@@ -83,8 +88,18 @@ impl Waiters {
             return;
         };
         self.by_deadline.remove(&(waiter.deadline, id));
-        for group in waiter.groups {
-            self.by_group.remove(&(group, id));
+        let is_small = waiter.groups.len() <= WAITER_GROUPS_INLINE_MAX;
+        self.ended.push((id, waiter.groups));
+        if is_small {
+            self.unindex_ended();
+        }
+    }
+
+    fn unindex_ended(&mut self) {
+        if let Some((id, groups)) = self.ended.pop() {
+            for group in groups {
+                self.by_group.remove(&(group, id));
+            }
         }
     }
 
@@ -118,6 +133,7 @@ impl Waiters {
 
     /// Removes and returns the expired waiters.
     pub(crate) fn on_tick(&mut self, now: Tick) -> Vec<WaiterId> {
+        self.unindex_ended();
         let due = self
             .by_deadline
             .iter()
@@ -133,7 +149,9 @@ impl Waiters {
 
     fn of_group(&self, group: GroupId) -> Vec<WaiterId> {
         let all = (group, WaiterId(0))..=(group, WaiterId(u64::MAX));
-        self.by_group.range(all).map(|&(_, id)| id).collect()
+        let ids = self.by_group.range(all).map(|&(_, id)| id);
+        ids.filter(|id| self.ended.is_empty() || self.waiters.contains_key(id))
+            .collect()
     }
 
     fn remove_all(&mut self, ids: &[WaiterId]) {
@@ -165,6 +183,20 @@ mod tests {
         assert_eq!(waiters.on_new_data(B, bytes(40)), [fetch]);
         assert_eq!(waiters.on_new_data(A, bytes(1_000)), []);
         assert_eq!(waiters.next_deadline(), None);
+    }
+
+    #[test]
+    fn large_fetches_wake_once_and_leave_the_index_later() {
+        let mut waiters = Waiters::default();
+        let groups = Vec::from_iter((0..=WAITER_GROUPS_INLINE_MAX as u64).map(GroupId));
+        let fetches =
+            [(); 2].map(|()| waiters.add(groups.clone(), 1, Isolation::Committed, Tick(9)));
+        assert_eq!(waiters.on_new_data(A, bytes(1)), fetches);
+        assert_eq!(waiters.on_new_data(B, bytes(1)), []);
+        for left in [groups.len(), 0] {
+            assert_eq!(waiters.on_tick(Tick(10)), []);
+            assert_eq!(waiters.by_group.len(), left);
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! node may see them first, and an election would take a second longer if its first vote requests
 //! were lost.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_log::disk::Disk;
 use thalweg_model::{BrokerId, Now, Tick, TopicPartition};
@@ -11,9 +11,13 @@ use crate::Shard;
 use crate::limits::{EARLY_MESSAGES_MAX, EARLY_MS_MAX};
 use crate::message::PeerMessage;
 
-/// The messages of the last second, oldest first.
+/// The messages of the last second.
 #[derive(Debug, Default)]
-pub(crate) struct EarlyMessages(VecDeque<(Tick, BrokerId, TopicPartition, PeerMessage)>);
+pub(crate) struct EarlyMessages {
+    by_arrival: BTreeMap<u64, (Tick, BrokerId, TopicPartition, PeerMessage)>,
+    by_partition: BTreeSet<(TopicPartition, u64)>,
+    arrivals: u64,
+}
 
 impl EarlyMessages {
     /// Buffers a message, unless it carries records or files: those are resent anyway.
@@ -25,27 +29,36 @@ impl EarlyMessages {
         now: Now,
     ) {
         self.expire(now);
-        if !message.is_bulk() && self.0.len() < EARLY_MESSAGES_MAX {
-            self.0.push_back((now.tick, from, partition, message));
+        if !message.is_bulk() && self.by_arrival.len() < EARLY_MESSAGES_MAX {
+            self.arrivals += 1;
+            self.by_partition.insert((partition, self.arrivals));
+            self.by_arrival
+                .insert(self.arrivals, (now.tick, from, partition, message));
         }
     }
 
     fn expire(&mut self, now: Now) {
-        while let Some((received_at, ..)) = self.0.front()
+        while let Some((&number, (received_at, ..))) = self.by_arrival.first_key_value()
             && received_at.after_ms(EARLY_MS_MAX) < now.tick
         {
-            self.0.pop_front();
+            self.remove(number);
         }
     }
 
+    fn remove(&mut self, number: u64) -> Option<(BrokerId, PeerMessage)> {
+        let (_, from, partition, message) = self.by_arrival.remove(&number)?;
+        self.by_partition.remove(&(partition, number));
+        Some((from, message))
+    }
+
     fn take(&mut self, partition: TopicPartition) -> Vec<(BrokerId, PeerMessage)> {
-        let (matching, rest) = std::mem::take(&mut self.0)
+        let own = self
+            .by_partition
+            .range((partition, 0)..=(partition, u64::MAX));
+        let numbers: Vec<_> = own.map(|&(_, number)| number).collect();
+        numbers
             .into_iter()
-            .partition::<VecDeque<_>, _>(|(_, _, target, _)| *target == partition);
-        self.0 = rest;
-        let messages = matching.into_iter();
-        messages
-            .map(|(_, from, _, message)| (from, message))
+            .filter_map(|number| self.remove(number))
             .collect()
     }
 }
@@ -54,9 +67,6 @@ impl<D: Disk> Shard<D> {
     /// Delivers the buffered messages of a partition that was just created.
     pub(crate) fn receive_early(&mut self, partition: TopicPartition, now: Now) {
         self.early_messages.expire(now);
-        if self.early_messages.0.is_empty() {
-            return;
-        }
         for (from, message) in self.early_messages.take(partition) {
             self.receive(from, partition, message, now);
         }

@@ -79,6 +79,9 @@ pub const BULK_JOB_BYTES: usize = 6 << 20;
 /// anchored, before a checkpoint begins early: after 6 to 32 MiB with the defaults.
 pub(crate) const MISSED_BULK_WRITES_MAX: usize = 32;
 
+/// A fetch of more partitions than this leaves the index of waiting fetches later than it is woken.
+pub(crate) const WAITER_GROUPS_INLINE_MAX: usize = 128;
+
 /// The Raft tick interval. An election starts 10 to 20 ticks after the leader's last message.
 pub const RAFT_TICK_MS: u64 = 100;
 

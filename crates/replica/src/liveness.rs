@@ -28,6 +28,8 @@ struct NodeLiveness {
     active_ticks: u32,
     /// How many such ticks it needs to count as live.
     required_ticks: u32,
+    /// Ticks for which its last report that it is busy still holds.
+    busy_ticks: u32,
     is_live: bool,
     /// When it was last marked down.
     lost_at: Tick,
@@ -41,6 +43,8 @@ pub(crate) struct Links {
     nodes: BTreeMap<BrokerId, NodeLiveness>,
     /// The disk problem that this node reports to the others.
     pub(crate) own_disk_problem: Option<DiskProblem>,
+    /// How often a live node has fallen silent.
+    timeouts: u64,
 }
 
 impl Links {
@@ -121,6 +125,22 @@ impl<D: Disk> Shard<D> {
         self.on_heartbeat(node, incarnation, now);
     }
 
+    /// Notes that a node is working, but cannot tick its groups now. Their followers wait for it
+    /// while its heartbeats go on.
+    #[doc(hidden)]
+    pub fn on_peer_busy(&mut self, node: BrokerId) {
+        if let Some(link) = self.links.nodes.get_mut(&node) {
+            link.busy_ticks = LINK_SILENT_TICKS_MAX;
+        }
+    }
+
+    /// How often the heartbeats of another node have timed out.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn peer_timeouts(&self) -> u64 {
+        self.links.timeouts
+    }
+
     /// Reports that the connection to a node broke or cannot be opened. This is the earliest sign
     /// that its process is gone.
     pub fn on_connection_lost(&mut self, node: BrokerId, now: Now) {
@@ -186,6 +206,7 @@ impl<D: Disk> Shard<D> {
             // Count ticks instead of time: after a pause of this process, heartbeats may be waiting
             // to be read.
             link.silent_ticks += 1;
+            link.busy_ticks = link.busy_ticks.saturating_sub(1);
             if link.is_live && link.silent_ticks > LINK_SILENT_TICKS_MAX {
                 silent.push(node);
             } else if !link.is_live
@@ -197,6 +218,7 @@ impl<D: Disk> Shard<D> {
         }
 
         for node in silent {
+            self.links.timeouts += 1;
             self.mark_node_down(node, now);
         }
         for node in recovered {
@@ -297,6 +319,21 @@ impl<D: Disk> Shard<D> {
 }
 
 impl<D: Disk> Replica<D> {
+    /// Whether the leader's node is busy, so that its silence in this group means nothing.
+    pub(crate) fn has_busy_leader(&self, links: &Links) -> bool {
+        let RaftRole::Follower {
+            leader: Some(leader),
+        } = self.group.role()
+        else {
+            return false;
+        };
+        let link = self
+            .peers
+            .get(&leader)
+            .and_then(|node| links.nodes.get(node));
+        link.is_some_and(|link| link.is_live && link.busy_ticks > 0)
+    }
+
     /// Whether another replica's node is live.
     pub(crate) fn is_reachable(&self, links: &Links, replica: ReplicaId) -> bool {
         let node = self.peers.get(&replica);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use thalweg_consensus::{Entry, Group, HardState, Message, ReadRequest, ReadyNumber, Snapshot};
+use thalweg_consensus::{Entry, Group, HardState, Message, ReadyNumber, Snapshot};
 use thalweg_log::disk::Disk;
 use thalweg_log::{GroupId, LogConfig, PartitionLog};
 use thalweg_model::batch::StoredBatch;
@@ -21,6 +21,7 @@ use crate::large_entries::LargeEntries;
 use crate::leader_transfer::LeaderTransfer;
 use crate::log_start::LogStartChange;
 use crate::min_isr::MinIsrTracker;
+use crate::peers::ReadBack;
 use crate::salvage::SalvageStep;
 use crate::segment_copy::SegmentCopy;
 use crate::tail::Tail;
@@ -258,7 +259,7 @@ pub(crate) struct Replica<D: Disk> {
     /// The highest log start that was proposed or committed.
     pub(crate) replicated_start: Offset,
     /// Raft's requests for entries that are being read from disk, by first index.
-    pub(crate) reads: BTreeMap<LogIndex, Vec<ReadRequest>>,
+    pub(crate) reads: BTreeMap<LogIndex, ReadBack>,
     /// The group receives Raft ticks.
     pub(crate) is_awake: bool,
     /// Ticks since the group's last activity.

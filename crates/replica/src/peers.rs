@@ -1,10 +1,13 @@
 //! Exchanges messages with other replicas, ticks the Raft groups, and reads entries for lagging
 //! followers.
 
+use std::io::ErrorKind;
+
 use thalweg_consensus::{Entry, EntryKind, Message, ReadRequest};
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
-use thalweg_log::partition::{ReadError, StoredEntry};
+use thalweg_log::disk::cached_only::Attempts;
+use thalweg_log::partition::{EntriesRead, ReadError, StoredEntry};
 use thalweg_model::{BrokerId, LogIndex, Now, TopicPartition};
 
 use crate::limits::{RAFT_TICK_MS, READ_BACK_BYTES_MAX};
@@ -13,6 +16,13 @@ use crate::segment_copy::{CatchUpRead, CopyJob};
 use crate::snapshot::is_snapshot_valid;
 use crate::validate::InvalidEntry;
 use crate::{Effect, Shard};
+
+/// A read of entries for lagging followers that is in flight.
+#[derive(Debug, Default)]
+pub(crate) struct ReadBack {
+    requests: Vec<ReadRequest>,
+    attempts: Attempts,
+}
 
 impl<D: Disk> Shard<D> {
     /// Handles a message from another replica. A message for a replica that is not here is dropped;
@@ -184,7 +194,10 @@ impl<D: Disk> Shard<D> {
             if !self.waits_for_campaigns(group)
                 && let Some(replica) = self.replicas.get_mut(&group)
             {
-                if replica.is_configured && !replica.is_stalled() {
+                if replica.is_configured
+                    && !replica.is_stalled()
+                    && !replica.has_busy_leader(&self.links)
+                {
                     let (peers, links) = (&replica.peers, &self.links);
                     let is_reachable = |id| peers.get(&id).is_some_and(|&node| links.is_live(node));
                     replica.group.tick(is_reachable);
@@ -232,15 +245,26 @@ impl<D: Disk> Shard<D> {
         };
 
         let from = request.from;
-        let end = request.to.min(replica.log.last_entry().index.next());
-        let waiting = replica.reads.entry(from).or_default();
+        let waiting = &mut replica.reads.entry(from).or_default().requests;
         waiting.push(request);
-        if waiting.len() > 1 {
-            return; // The same read is already in flight.
+        // Otherwise the same read is already in flight.
+        if waiting.len() == 1 {
+            self.prepare_read_back(group, from);
         }
+    }
 
+    fn prepare_read_back(&mut self, group: GroupId, from: LogIndex) {
+        let Some(replica) = self.replicas.get_mut(&group) else {
+            return;
+        };
+        let Some(ReadBack { requests, attempts }) = replica.reads.get_mut(&from) else {
+            return;
+        };
+
+        let end = requests[0].to.min(replica.log.last_entry().index.next());
         let bytes_max = self.throttle.read_size(group, READ_BACK_BYTES_MAX);
-        match replica.log.entries(from, end, bytes_max) {
+        let prepared = attempts.run(|| replica.log.entries(from, end, bytes_max));
+        match prepared.unwrap_or_else(|miss| Ok(EntriesRead::loading(miss))) {
             Ok(entries) => {
                 let read = CatchUpRead {
                     group,
@@ -249,13 +273,27 @@ impl<D: Disk> Shard<D> {
                 };
                 self.read_throttled(group, CopyJob::Entries(Box::new(read)));
             }
-            Err(error) => self.entries_read(group, from, Err(error)),
+            Err(error) => self.finish_read_back(group, from, Err(error)),
+        }
+    }
+
+    /// Handles the result of a job that has read entries, or has only loaded their index.
+    pub(crate) fn entries_read(
+        &mut self,
+        group: GroupId,
+        from: LogIndex,
+        result: Result<Vec<StoredEntry>, ReadError>,
+    ) {
+        if matches!(&result, Err(ReadError::Io(error)) if error.kind() == ErrorKind::WouldBlock) {
+            self.prepare_read_back(group, from);
+        } else {
+            self.finish_read_back(group, from, result);
         }
     }
 
     /// Passes the entries that were read to Raft. After an error, the next heartbeat triggers a
     /// retry.
-    pub(crate) fn entries_read(
+    fn finish_read_back(
         &mut self,
         group: GroupId,
         from: LogIndex,
@@ -269,7 +307,7 @@ impl<D: Disk> Shard<D> {
         match result {
             Ok(entries) => {
                 let entries: Vec<_> = entries.into_iter().map(entry_of).collect();
-                for request in waiting {
+                for request in waiting.requests {
                     replica.group.read_back(request, &entries);
                 }
                 self.process_ready(group);

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use thalweg_consensus::Role as RaftRole;
+use thalweg_log::disk::cached_only::may_wait;
 use thalweg_log::disk::{Disk, DiskFile};
 use thalweg_log::limits::COPIED_READ_BYTES_MAX;
 use thalweg_log::partition::{Extent, ReadError as LogReadError, TimestampedOffset};
@@ -523,14 +524,14 @@ impl<D: Disk> Replica<D> {
     }
 }
 
-/// Verifies and reads an extent. After a failure the caller gets the extent, and reports its damage
+/// Reads and verifies an extent. After a failure the caller gets the extent, and reports its damage
 /// as usual.
 fn copy_of(extent: &Extent<impl DiskFile>) -> Option<Bytes> {
-    extent.verify().ok()?;
     let mut bytes = vec![0; usize::try_from(extent.length).ok()?];
     extent
         .file
         .read_exact_at(&mut bytes, extent.position)
         .ok()?;
+    may_wait(|| extent.verify()).ok()?;
     Some(bytes.into())
 }

@@ -1,6 +1,7 @@
 //! Has the logs rebuild the derived files in which reads, compaction or the scrub have found damage.
 
 use thalweg_log::disk::Disk;
+use thalweg_log::disk::cached_only::may_wait;
 use thalweg_log::partition::{DerivedFileCheck, TermsAt};
 use thalweg_log::{DamagedFiles, GroupId};
 use thalweg_model::{LogIndex, Offset, Term};
@@ -36,7 +37,7 @@ impl<D: Disk> Shard<D> {
             let replicas = self.replicas.values();
             let affected = replicas.filter(|replica| replica.log.has_any_of(&damaged));
             rebuilt.extend(affected.map(|replica| replica.id));
-            rebuilt.retain(|&group| self.rebuild_replica(group, &damaged));
+            rebuilt.retain(|&group| may_wait(|| self.rebuild_replica(group, &damaged)));
         }
 
         for (path, result) in self.files.damage().take_outcomes() {

@@ -21,6 +21,8 @@ pub(crate) struct RaftSchedule {
     /// The campaigns that count towards the limit, each with the ticks since it began.
     running: BTreeMap<GroupId, u32>,
     pub(crate) running_max: usize,
+    /// How often a replica of this shard has succeeded an earlier leader.
+    pub(crate) elections: u64,
     next_tick: Tick,
 }
 
@@ -33,6 +35,7 @@ impl Default for RaftSchedule {
             urgent_campaigns: BTreeMap::new(),
             running: BTreeMap::new(),
             running_max: CAMPAIGNS_MAX,
+            elections: 0,
             next_tick: Tick(0),
         }
     }

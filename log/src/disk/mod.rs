@@ -3,6 +3,8 @@
 //! File access goes through these traits, so that tests can reach every state that a power cut can
 //! leave behind.
 
+#[doc(hidden)]
+pub mod cached_only;
 mod log_dirs;
 mod real;
 pub mod sim;

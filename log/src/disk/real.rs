@@ -18,6 +18,7 @@ use super::sync_pool::SyncPool;
 use super::sync_ring::SyncRings;
 use super::{
     CountedFile, DIRECT_ALIGNMENT, Disk, DiskFile, FileCount, LogDirs, OpenMode, Thresholds,
+    cached_only,
 };
 use crate::limits::{RING_SYNCS_MAX, WRITE_PIECES_MAX};
 
@@ -56,6 +57,14 @@ impl RealDisk {
     #[doc(hidden)]
     pub fn spread(log_dirs: LogDirs) -> Self {
         Self::with_log_dirs(log_dirs)
+    }
+
+    /// Sets [`Thresholds::producers_max`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_producers_max(mut self, count: usize) -> Self {
+        Arc::make_mut(&mut self.thresholds).producers_max = count;
+        self
     }
 
     /// Makes this disk and its clones sync with threads instead of `io_uring`.
@@ -128,9 +137,15 @@ impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<RealFile> {
         let mut options = OpenOptions::new();
         options.read(true);
+        let existing = |options: &OpenOptions, access| {
+            cached_only::open(path, access)?.map_or_else(|| options.open(path), Ok)
+        };
         let (file, durability) = match mode {
-            OpenMode::Read => (options.open(path)?, Durability::OnSync),
-            OpenMode::Write => (options.write(true).open(path)?, Durability::OnSync),
+            OpenMode::Read => (existing(&options, OFlags::RDONLY)?, Durability::OnSync),
+            OpenMode::Write => (
+                existing(options.write(true), OFlags::RDWR)?,
+                Durability::OnSync,
+            ),
             OpenMode::Create => {
                 options.write(true).create(true).truncate(false);
                 (options.open(path)?, Durability::OnSync)
@@ -305,10 +320,16 @@ impl RealFile {
 
 impl DiskFile for RealFile {
     fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
+        if cached_only::read(self, buffer, position)? {
+            return Ok(());
+        }
         self.file.read_exact_at(buffer, position)
     }
 
     fn read_up_to(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        if cached_only::read(self, buffer, position)? {
+            return Ok(buffer.len());
+        }
         let mut filled = 0;
         // A direct read that ends inside a block has reached the end of the file.
         while filled < buffer.len() && filled.is_multiple_of(DIRECT_ALIGNMENT) {

@@ -7,6 +7,7 @@ use thalweg_model::{LogIndex, Offset, Term};
 
 use super::{PartitionLog, ReadError};
 use crate::checksum::crc32c;
+use crate::disk::cached_only::Miss;
 use crate::disk::{Disk, DiskFile};
 use crate::index::{EntryRecord, FixedEntry};
 use crate::limits::COPIED_READ_BYTES_MAX;
@@ -42,6 +43,8 @@ pub struct EntriesRead<D: Disk>(Vec<EntrySource<D>>);
 enum EntrySource<D: Disk> {
     InMemory(StoredEntry),
     InFile(EntryRecord, D::File),
+    /// The place of the entries is not known before this is loaded.
+    Uncached(Miss),
 }
 
 impl<D: Disk> EntrySource<D> {
@@ -49,12 +52,19 @@ impl<D: Disk> EntrySource<D> {
     fn copied(self) -> Self {
         match &self {
             Self::InFile(record, file) => read_stored(record, file).map_or(self, Self::InMemory),
-            Self::InMemory(_) => self,
+            Self::InMemory(_) | Self::Uncached(_) => self,
         }
     }
 }
 
 impl<D: Disk> EntriesRead<D> {
+    /// A read that only loads what its preparation has missed, and then fails with `WouldBlock`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn loading(miss: Miss) -> Self {
+        Self(vec![EntrySource::Uncached(miss)])
+    }
+
     /// Reads the entries and verifies their checksums, stopping at the first failure.
     ///
     /// # Errors
@@ -65,6 +75,10 @@ impl<D: Disk> EntriesRead<D> {
             let read = match source {
                 EntrySource::InMemory(entry) => Ok(entry),
                 EntrySource::InFile(record, file) => read_stored(&record, &file),
+                EntrySource::Uncached(miss) => {
+                    miss.load();
+                    Err(ReadError::Io(ErrorKind::WouldBlock.into()))
+                }
             };
             match read {
                 Ok(entry) => entries.push(entry),

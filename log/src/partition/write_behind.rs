@@ -14,6 +14,7 @@ use thalweg_model::batch::StoredBatch;
 
 use super::PartitionLog;
 use super::pending_write::{PendingWrite, write_pieces};
+use crate::disk::cached_only::may_wait;
 use crate::disk::{Disk, DiskFile};
 use crate::segment::FileKind;
 
@@ -146,8 +147,10 @@ impl<D: Disk> PartitionLog<D> {
     /// The disk is full or failed. Nothing is lost: what was not written stays in memory, and the
     /// next call tries again.
     pub fn write_out(&mut self) -> io::Result<()> {
-        self.complete_pending_writes();
-        self.write_buffer(self.file_end())
+        may_wait(|| {
+            self.complete_pending_writes();
+            self.write_buffer(self.file_end())
+        })
     }
 
     /// Adds an entry's batches to the buffer, before they are counted in the active segment.

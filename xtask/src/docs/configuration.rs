@@ -64,7 +64,7 @@ pub(super) fn page() -> Result<String> {
     broker_section(&mut text, &brokers, &effective)?;
     thalweg_section(&mut text)?;
 
-    text.push_str("\n## Groups\n\nThese group configs have an effect: the two `consumer.` timeouts (from the next heartbeat), `errors.deadletterqueue.*`, `share.*` except for assignment, and `streams.*` except for assignors and warm-up. The others are only stored.\n\n");
+    text.push_str("\n## Groups\n\nThese group configs have an effect: the `consumer.` times (from the next heartbeat), `errors.deadletterqueue.*`, `share.*` except for assignors, and `streams.*` except for assignors and warm-up. The others are only stored.\n\n");
     let groups = Vec::from_iter(groups.iter().map(name_and_default));
     writeln!(text, "{}.", groups.join(",\n"))?;
 

@@ -24,6 +24,7 @@ use super::super::session::{Session, Turn};
 use super::chain::{self, Chained};
 use super::transcode;
 use crate::kafka::local::{PendingResponse, RequestError};
+use crate::task::in_turns;
 
 /// This version identifies topics by name, and reports errors of single records.
 const VERSION: i16 = 9;
@@ -115,7 +116,7 @@ pub(super) async fn handle(
     let mut appends = JoinSet::new();
     for (destination, (batch, is_whole)) in batches {
         let (session, turn) = (Rc::clone(session), Rc::clone(&turn));
-        appends.spawn_local(async move {
+        appends.spawn_local(in_turns(async move {
             let first = put(&session, &destination, batch.clone(), options).await;
             drop(turn);
             let mut response = append(&session, &destination, first, batch, options).await;
@@ -123,7 +124,7 @@ pub(super) async fn handle(
                 response.base_offset = NO_OFFSET;
             }
             (destination.at, response)
-        });
+        }));
     }
     drop(turn);
 

@@ -59,6 +59,10 @@ families! {
     REQUEST_MEMORY Gauge "thalweg_large_requests_bytes" [] "Memory held by requests larger than 64 KiB that are being received or processed.";
 
     SHARD_UTILIZATION Gauge "thalweg_shard_utilization_ratio" [] "Fraction of the time since the last scrape in which the shard thread ran or waited for a core, from 0 to 1. Near 1, the node needs more [network threads or less load](sizing.md#cpu).";
+    SHARD_STALL Gauge "thalweg_shard_stall_seconds" ["cause"] "The longest time in the last one to two minutes for which one request or task kept the shard thread from all others. The cause is an API or a background task, whose name may change between releases.";
+    SHARD_STALL_CPU Gauge "thalweg_shard_stall_cpu_seconds" ["cause"] "The same in CPU time. If it is much lower, the thread waited for a core or a disk.";
+    ELECTIONS Counter "thalweg_elections_total" [] "Elections that this node has won, including planned transfers of leadership. The first election of a new partition does not count.";
+    PEER_TIMEOUTS Counter "thalweg_peer_timeouts_total" [] "Times that another node counted as down because its heartbeats stopped on an open connection.";
     THREAD_CPU Counter "thalweg_thread_cpu_seconds_total" ["thread"] "CPU time of the shard thread and of each network thread.";
     THREAD_CONNECTIONS Gauge "thalweg_network_thread_connections" ["thread"] "Connections of clients and peers on each network thread.";
 
@@ -86,7 +90,7 @@ families! {
     JOURNAL_RING Gauge "thalweg_journal_ring_bytes" [] "Size of the journal's files.";
     JOURNAL_FREE Gauge "thalweg_journal_free_bytes" [] "Free space in the journal's files.";
     WRITE_CACHE_BATCHES Counter "thalweg_write_cache_batches_total" [] "Batches that [write caching](write-caching.md) has acknowledged before their sync.";
-    PROBLEMS Gauge "thalweg_problems" ["kind"] "Problems of this node by kind: cannot_write, cannot_accept, wrong_clock, second_cluster and no_controller (0 or 1), and its restored (waiting for another node), damaged_replica, diverged_replica and quarantined_replica replicas. The controller adds voters_changing (0 or 1), and the partitions with a rack_violation, and each offline_partition that needs an operator.";
+    PROBLEMS Gauge "thalweg_problems" ["kind"] "Problems of this node by kind: cannot_write, cannot_accept, wrong_clock, second_cluster and no_controller (0 or 1), each expired_certificate, each broken_link to a running node, and its restored (waiting for another node), damaged_replica, diverged_replica and quarantined_replica replicas. The controller adds voters_changing (0 or 1), and the partitions with a rack_violation, and each offline_partition that needs an operator.";
     BALANCER_MOVES Gauge "thalweg_balancer_moves" [] "Running and queued moves of the balancer; 0 on all nodes but the controller.";
     BALANCER_STALLS Gauge "thalweg_balancer_stalls" [] "Causes that hold up the balancer, which `thalweg cluster balance` names; 0 on all nodes but the controller.";
     CHECKPOINT Histogram "thalweg_checkpoint_seconds" [] "Checkpoint steps: each syncs the segments of up to 256 partitions and updates the manifest.";
@@ -133,6 +137,14 @@ families! {
     OPEN_SEGMENTS Gauge "thalweg_segment_files_open" [] "Segment files that are kept open.";
     VOLUME Gauge "thalweg_data_volume_bytes" [] "Size of the data volume.";
     VOLUME_FREE Gauge "thalweg_data_free_bytes" [] "Space on the data volume that is available to the broker.";
+
+    MEMORY_LIMIT Gauge "thalweg_memory_limit_bytes" [] "The node's [memory limit](limits.md#memory).";
+    MEMORY Gauge "thalweg_memory_bytes" ["use"] "Memory of large requests, unsent responses, pending appends, the tail_cache and producers. The last is an estimate.";
+    PRODUCER_IDS Gauge "thalweg_producer_ids" [] "Producer ids of all replicas on this node. A producer counts once in each partition.";
+    PRODUCER_IDS_LIMIT Gauge "thalweg_producer_ids_limit" [] "The number of producer ids at which new producers are refused.";
+    PRODUCERS_EVICTED Counter "thalweg_producer_ids_evicted_total" ["reason"] "Producer ids that were [evicted for memory](limits.md#producers): idle or oldest.";
+    PRODUCERS_REFUSED Counter "thalweg_producer_batches_refused_total" [] "Batches of new producers that got a retriable error at that limit.";
+    CERTIFICATE_EXPIRY Gauge "thalweg_certificate_expiry_timestamp_seconds" ["listener" "certificate"] "When a listener's own certificate expires, and the first issuer in its keystore, in seconds since 1970.";
 
     CPU Counter "process_cpu_seconds_total" [] "CPU time of the process, user and system.";
     RESIDENT Gauge "process_resident_memory_bytes" [] "Resident memory of the process.";

@@ -10,10 +10,13 @@ use thalweg_metadata::record::Text;
 use thalweg_model::ErrorCode;
 
 use super::exposition::{Exposition, Scale, seconds};
+use super::resources::{self, Resources};
 use super::{Body, Exporter, families, kafka};
 use crate::links::{MirrorStats, STATES};
 use crate::metrics::process::{Process, Volume, own_thread_cpu};
 use crate::metrics::{CloseCategory, Metrics, Transfers};
+use crate::scheduler::stalls::Stall;
+use crate::scheduler::turns::longest_stalls;
 use crate::tiered::TierTotals;
 
 /// The values that are read at scrape time rather than counted.
@@ -41,11 +44,15 @@ pub(super) struct Snapshot {
     pub(super) transfers: [u64; 3],
     pub(super) shard_cpu: Duration,
     pub(super) shard_utilization: f64,
+    pub(super) stalls: Vec<(&'static str, Stall)>,
+    pub(super) elections: u64,
+    pub(super) peer_timeouts: u64,
     /// Name, CPU time and connections of each.
     pub(super) network_threads: Vec<(String, Duration, usize)>,
     pub(super) fetch_sessions: usize,
     pub(super) problems: Vec<(&'static str, i32)>,
     pub(super) balancer: thalweg_cluster::balancer::Status,
+    pub(super) resources: Resources,
     pub(super) topics: usize,
     /// Groups by the names of their states.
     pub(super) groups: Vec<(&'static str, usize)>,
@@ -60,6 +67,9 @@ impl Snapshot {
         let inline = &*exporter.metrics.connections.transfers;
         Self {
             transfers: Transfers::sum(transfers.chain([inline])),
+            stalls: longest_stalls(),
+            elections: exporter.partitions.elections(),
+            peer_timeouts: exporter.partitions.peer_timeouts(),
             shard_cpu: own_thread_cpu(),
             shard_utilization: 1.0 - exporter.metrics.idle.ratio(now.tick),
             network_threads: threads
@@ -85,6 +95,7 @@ impl Snapshot {
             fetch_sessions: exporter.kafka.fetch_session_count(),
             problems: exporter.cluster.problem_counts(),
             balancer: exporter.cluster.balancer_status().unwrap_or_default(),
+            resources: Resources::collect(exporter),
             topics: exporter.cluster.image().topics().len(),
             groups: exporter.coordinators.groups().by_state(),
         }
@@ -119,6 +130,7 @@ pub(super) fn fill(metrics: &Metrics, snapshot: &Snapshot) -> Exposition {
         page.sample(&[kind], count);
     }
     cluster(&mut page, snapshot);
+    resources::fill(&mut page, snapshot);
     process(&mut page, snapshot);
     page
 }
@@ -140,6 +152,16 @@ fn connections(page: &mut Exposition, metrics: &Metrics, snapshot: &Snapshot) {
 
 fn threads(page: &mut Exposition, snapshot: &Snapshot) {
     page.single(families::SHARD_UTILIZATION, snapshot.shard_utilization);
+    page.family(families::SHARD_STALL);
+    for (cause, stall) in &snapshot.stalls {
+        page.sample(&[cause], stall.elapsed.as_secs_f64());
+    }
+    page.family(families::SHARD_STALL_CPU);
+    for (cause, stall) in &snapshot.stalls {
+        page.sample(&[cause], stall.cpu.as_secs_f64());
+    }
+    page.single(families::ELECTIONS, snapshot.elections);
+    page.single(families::PEER_TIMEOUTS, snapshot.peer_timeouts);
     page.family(families::THREAD_CPU);
     page.sample(&["shard"], snapshot.shard_cpu.as_secs_f64());
     for (name, cpu, _) in &snapshot.network_threads {

@@ -12,6 +12,7 @@ use super::{ReadError, Reader};
 use crate::cluster::TopicRoute;
 use crate::limits::FETCH_WAIT_MAX;
 use crate::partition::scan::batches_of;
+use crate::task::pause;
 
 /// A read position in one partition of a topic or a view.
 #[derive(Debug)]
@@ -106,6 +107,7 @@ impl Cursor {
             if !batches.is_empty() {
                 return Ok(batches);
             }
+            pause().await;
         }
     }
 }

@@ -26,7 +26,9 @@ use crate::cluster::{Cluster, TopicRoute};
 use crate::config::BrokerConfig;
 use crate::environment::Environment;
 use crate::partition::Partitions;
+use crate::partition::lookups::look_up;
 use crate::partition::wait::WaitCondition;
+use crate::task::pause;
 use crate::tiered::{TierReadRequest, Tiered};
 use crate::transform::Transforms;
 
@@ -79,9 +81,9 @@ impl Reader {
         isolation: Isolation,
         epoch: Option<LeaderEpoch>,
     ) -> Result<Option<FoundOffset>, ReadError> {
-        let local = self
-            .partitions
-            .find_offset(group, target, isolation, epoch)?;
+        pause().await;
+        let local =
+            look_up(|| self.partitions.find_offset(group, target, isolation, epoch)).await?;
         let remote = self
             .tiered
             .find_remote_offset(group, target, local.as_ref())
@@ -123,7 +125,7 @@ impl Reader {
         &self,
         request: &ReadRequest,
     ) -> Result<Read<RealDisk>, ReadError> {
-        match self.partitions.read(request) {
+        match look_up(|| self.partitions.read(request)).await {
             Err(AccessError::Elsewhere(marks)) => {
                 let read = self
                     .tiered

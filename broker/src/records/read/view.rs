@@ -16,6 +16,7 @@ use thalweg_model::{LeaderEpoch, Offset, Tick, Timestamp};
 use thalweg_replica::{Isolation, Piece, ReadRequest};
 use thalweg_smartmodule_host::schemas::SchemaSource;
 use thalweg_smartmodule_host::{Cause, Chain, Item, OnRefusal, Refused, Session, Tally};
+use tokio::task::spawn_blocking;
 
 use super::{ReadError, Reader};
 use crate::partition::scan::{ScanError, batches_of};
@@ -150,7 +151,7 @@ impl ViewReader {
                         self.is_full = true;
                         return Ok(());
                     }
-                    self.push(&batch)?;
+                    self.push(&batch).await?;
                     continue;
                 }
                 None => {}
@@ -178,11 +179,14 @@ impl ViewReader {
         }
     }
 
-    fn push(&mut self, batch: &StoredBatch) -> Result<(), ReadError> {
+    async fn push(&mut self, batch: &StoredBatch) -> Result<(), ReadError> {
         self.next = batch.header().next_offset();
         let begins_before = batch.header().first_offset() < self.from;
         let batch = if begins_before {
-            trim_before(batch, self.from)?
+            // The rest of the batch is compressed anew.
+            let (batch, from) = (batch.clone(), self.from);
+            let trimmed = spawn_blocking(move || trim_before(&batch, from)).await;
+            trimmed.map_err(|_panicked| ReadError::Thread)??
         } else {
             Some(batch.clone())
         };

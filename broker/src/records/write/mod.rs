@@ -29,7 +29,7 @@ use thalweg_log::GroupId;
 use thalweg_model::batch::ProducerStamp;
 use thalweg_replica::Acks;
 use thalweg_wire::produce::{Produce, TopicRef};
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::{Mutex, Semaphore, oneshot};
 use tokio::time::Instant;
 
 use self::deferred_validation::Validated;
@@ -44,6 +44,7 @@ use crate::clock::Clock;
 use crate::cluster::{Cluster, TopicRoute};
 use crate::coordinators::Coordinators;
 use crate::environment::Environment;
+use crate::limits::VALIDATION_JOBS_MAX;
 use crate::memory::MemoryLimit;
 use crate::metrics::Metrics;
 use crate::partition::Partitions;
@@ -69,6 +70,8 @@ pub(crate) struct Writer {
     refusals: RefCell<Refusals>,
     /// Held while a very large batch is validated.
     large_batch_lock: Mutex<()>,
+    /// Limits the requests that other threads validate, so that the shard thread keeps a core.
+    validation_jobs: Semaphore,
     /// Bytes that an edge node's budget has left for unsent records.
     pub(crate) edge_room: Cell<u64>,
     /// Set at the start; the registry is a client of the layers above.
@@ -122,6 +125,7 @@ impl Writer {
         transforms: &Rc<Transforms>,
         reader: &Rc<Reader>,
     ) -> Rc<Self> {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Rc::new(Self {
             clock: env.clock,
             memory: env.config.memory(),
@@ -135,6 +139,7 @@ impl Writer {
             transform_queues: TransformQueues::default(),
             refusals: RefCell::default(),
             large_batch_lock: Mutex::new(()),
+            validation_jobs: Semaphore::new((cores - 1).clamp(1, VALIDATION_JOBS_MAX)),
             edge_room: Cell::new(u64::MAX),
             #[cfg(feature = "http-api")]
             schemas: std::cell::OnceCell::new(),

@@ -92,7 +92,7 @@ impl Plan {
                     resolve_partition(route.as_ref(), &topic.topic, partition.index)
                         .inspect_err(|_| note_unresolved(writer, &partition, &topic.topic))?;
                 let accepted = match validated.remove(&(topic_at, at)) {
-                    Some(validated) => validated?,
+                    Some(validated) => validated?.appended_at(rules.now),
                     None => {
                         let summary = request.summaries.get(&(topic_at, at));
                         validate::batch(partition.records, summary, &route.rules, rules)?
@@ -192,7 +192,7 @@ impl Plan {
             })
         });
         for (at, (topic, index, producer)) in (0..).zip(parts) {
-            if refused.contains(&at) {
+            if refused.binary_search(&at).is_ok() {
                 writer.note_refusal(producer, topic, index);
             }
         }

@@ -29,6 +29,17 @@ pub(crate) struct Accepted {
     pub(crate) log_append_time: Option<Timestamp>,
 }
 
+impl Accepted {
+    /// Renews the log append time after a wait, in which later batches may have been appended.
+    pub(super) fn appended_at(mut self, now: Timestamp) -> Self {
+        if self.log_append_time.is_some_and(|stamped| stamped != now) {
+            self.batch.stamp_log_append_time(now);
+            self.log_append_time = Some(now);
+        }
+        self
+    }
+}
+
 /// Checks a batch by its topic's rules and brings it into the form that the topic stores. A summary
 /// saves work, and never changes the result.
 pub(crate) fn batch(

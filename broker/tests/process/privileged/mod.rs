@@ -5,13 +5,15 @@
 //! - `recovery_matrix` creates mount namespaces, which needs the same.
 //! - `power_loss` also needs `/dev/fuse`, and ext4 and XFS in the kernel.
 //! - `owner` and `threads` change the owner of files and processes: root.
-//! - `syscalls` attaches `strace` to a broker: `CAP_SYS_PTRACE`, or `kernel.yama.ptrace_scope=0`.
+//! - `shard_thread` and `syscalls` attach `strace` to a broker: `CAP_SYS_PTRACE`, or
+//!   `kernel.yama.ptrace_scope=0`.
 
 mod balancing;
 mod owner;
 #[cfg(feature = "tiered-storage")]
 mod power_loss;
 mod recovery_matrix;
+mod shard_thread;
 mod sick_disks;
 mod small_disk;
 mod syscalls;

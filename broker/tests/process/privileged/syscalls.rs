@@ -11,9 +11,30 @@ use crate::harness::{Broker, IO_URING, batch, eventually};
 use crate::metrics::{ANY_PORT, MetricsPage};
 
 /// Makes a system call of a process fail or wait, until dropped.
-struct SyscallFault(Child);
+pub(super) struct SyscallFault(Child);
 
 impl SyscallFault {
+    /// Attaches `strace` with these arguments to the shard thread, which is the process's first.
+    pub(super) fn on_shard_thread(broker: &Broker, arguments: &[&str]) -> Self {
+        let pid = broker.pid().to_string();
+        let mut strace = Command::new("strace");
+        strace
+            .args(["-qq", "-p", &pid])
+            .args(arguments)
+            .stderr(Stdio::null());
+        let fault = Self(
+            strace
+                .spawn()
+                .expect("this test needs strace; run `scripts/setup.sh test`"),
+        );
+        let status = || fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+        assert!(
+            eventually(|| !status().contains("TracerPid:\t0\n")),
+            "strace cannot attach: this test needs root or the right to use ptrace"
+        );
+        fault
+    }
+
     /// Returns once `strace` has attached to every thread of the broker.
     fn inject(broker: &Broker, call: &str, injection: &str) -> Self {
         let child = Command::new("strace")

@@ -13,6 +13,7 @@ use crate::coordinators::groups::OFFSETS_TOPIC;
 use crate::http::exporter::Exporter;
 use crate::http::exporter::exposition::Exposition;
 use crate::limits::{COORDINATOR_LOAD_TIMEOUT, METRICS_COMMITTED_OFFSETS_MAX};
+use crate::task::pause;
 
 /// A group's committed offset for a partition.
 #[derive(Debug)]
@@ -74,18 +75,20 @@ impl Groups {
     }
 
     /// Writes each group's member count, and its sums of offsets and lag for each topic.
-    pub(super) fn write_sums(&self, page: &mut Exposition) {
+    pub(super) async fn write_sums(&self, page: &mut Exposition) {
         page.family(names::GROUP_MEMBERS);
         for (group, members) in &self.members {
             page.sample(&[group.as_str()], members);
         }
         let same_topic =
             |a: &OffsetSample, b: &OffsetSample| a.group == b.group && a.topic == b.topic;
+        pause().await;
         page.family(names::GROUP_OFFSET_SUM);
         for topic in self.samples.chunk_by(same_topic) {
             let sum: u64 = topic.iter().map(|sample| sample.offset).sum();
             page.sample(&[topic[0].group.as_str(), topic[0].topic.as_str()], sum);
         }
+        pause().await;
         page.family(names::GROUP_LAG_SUM);
         for topic in self.samples.chunk_by(same_topic) {
             // A sum without some of its partitions would understate the lag.

@@ -22,6 +22,7 @@ use super::exposition::Exposition;
 use super::{Body, Exporter};
 use crate::limits::METRICS_CHUNK_BYTES;
 use crate::metrics::process::Process;
+use crate::task::pause;
 
 /// Appends the Kafka-compatible metrics to the page.
 pub(super) async fn write(
@@ -31,6 +32,7 @@ pub(super) async fn write(
 ) -> io::Result<()> {
     node_wide(exporter, page, &Process::read());
     quorum::write(exporter, page);
+    pause().await;
     topics(exporter, page);
     let partitions = PartitionSamples::collect(exporter).await;
     replicas(page, &partitions);
@@ -49,7 +51,7 @@ pub(super) async fn write(
     }
 
     let groups = Groups::collect(exporter).await;
-    groups.write_sums(page);
+    groups.write_sums(page).await;
     for (family, value) in PER_COMMITTED_OFFSET {
         page.family(*family);
         for sample in &groups.samples {

@@ -8,7 +8,7 @@
 //!
 //! Not done: nothing known.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use thalweg_model::ErrorCode;
@@ -21,14 +21,15 @@ use thalweg_wire::{ApiKey, Str};
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
 use crate::storage::directories::Directories;
+use crate::task::pause;
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DescribeLogDirs, 1, 5, handle);
 
 fn handle(call: Call) -> Reply {
-    call.respond(serve)
+    call.respond_later(|request, caller| async move { serve(request, &caller).await })
 }
 
-fn serve(request: DescribeLogDirsRequest, caller: &Caller) -> DescribeLogDirsResponse {
+async fn serve(request: DescribeLogDirsRequest, caller: &Caller) -> DescribeLogDirsResponse {
     let node_id = caller.kafka.cluster.node_id();
     let is_cordoned = caller.kafka.cluster.image().is_cordoned(node_id);
 
@@ -37,7 +38,7 @@ fn serve(request: DescribeLogDirsRequest, caller: &Caller) -> DescribeLogDirsRes
     for directory in directories.all() {
         topics_by_dir.insert(directory.clone(), Vec::new());
     }
-    collect_topics(request, caller, &directories, &mut topics_by_dir);
+    collect_topics(request, caller, &directories, &mut topics_by_dir).await;
 
     let results = topics_by_dir.into_iter().map(|(path, topics)| {
         let volume = rustix::fs::statvfs(&path).ok();
@@ -63,16 +64,16 @@ fn serve(request: DescribeLogDirsRequest, caller: &Caller) -> DescribeLogDirsRes
     }
 }
 
-fn collect_topics(
+async fn collect_topics(
     request: DescribeLogDirsRequest,
     caller: &Caller,
     directories: &Directories,
     topics_by_dir: &mut BTreeMap<PathBuf, Vec<DescribeLogDirsTopic>>,
 ) {
-    let requested: Option<BTreeMap<Str, Vec<i32>>> = request.topics.map(|topics| {
+    let requested: Option<BTreeMap<Str, BTreeSet<i32>>> = request.topics.map(|topics| {
         topics
             .into_iter()
-            .map(|topic| (topic.topic, topic.partitions))
+            .map(|topic| (topic.topic, BTreeSet::from_iter(topic.partitions)))
             .collect()
     });
 
@@ -100,6 +101,7 @@ fn collect_topics(
             };
             let directory = directories.of_partition(caller.kafka.partitions.log_dir(group));
             by_directory.entry(directory).or_default().push(partition);
+            pause().await;
         }
         for (directory, partitions) in by_directory {
             let name = name.clone();

@@ -6,10 +6,10 @@
 //! reassignment.
 //! Not done: nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_metadata::MetadataImage;
-use thalweg_model::{BrokerId, PartitionIndex, TopicPartition};
+use thalweg_model::{BrokerId, TopicPartition};
 use thalweg_wire::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
@@ -33,11 +33,20 @@ fn serve(
     caller: &Caller,
 ) -> ListPartitionReassignmentsResponse {
     let image = caller.kafka.cluster.image();
+    // A null topic list requests all partitions.
+    let named = request.topics.iter().flatten().flat_map(|topic| {
+        topic
+            .partition_indexes
+            .iter()
+            .map(|&index| (topic.name.as_str(), index))
+    });
+    let named: BTreeSet<_> = named.collect();
     let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
     for &topic_partition in image.reassigning() {
         let topic = image.topic_by_id(topic_partition.topic);
         if let Some(topic) = topic
-            && is_requested(request, &topic.name, topic_partition.partition)
+            && (request.topics.is_none()
+                || named.contains(&(&*topic.name, topic_partition.partition.0)))
             && let Some(partition) = reassignment(&image, topic_partition)
         {
             topics.entry(&topic.name).or_default().push(partition);
@@ -55,20 +64,6 @@ fn serve(
         topics: topics.collect(),
         ..ListPartitionReassignmentsResponse::default()
     }
-}
-
-/// A null topic list requests all partitions.
-fn is_requested(
-    request: &ListPartitionReassignmentsRequest,
-    topic: &str,
-    partition: PartitionIndex,
-) -> bool {
-    request.topics.as_ref().is_none_or(|topics| {
-        let mut named = topics
-            .iter()
-            .filter(|requested| requested.name.as_str() == topic);
-        named.any(|requested| requested.partition_indexes.contains(&partition.0))
-    })
 }
 
 fn reassignment(

@@ -46,7 +46,7 @@ pub(super) struct ImageTopics<'i>(pub(super) &'i MetadataImage);
 impl Topics for ImageTopics<'_> {
     fn find(&self, name: &TopicName) -> Option<(Uuid, i32)> {
         let topic = self.0.topic(name.as_str())?;
-        let count = i32::try_from(topic.indexed().count()).ok()?;
+        let count = i32::try_from(topic.partitions.len()).ok()?;
         Some((topic.id, count))
     }
 
@@ -108,11 +108,16 @@ async fn serve(
         topics: ImageTopics(&image),
         rights: caller.rights(),
     };
+    let interval_ms =
+        caller
+            .kafka
+            .config
+            .assignment_interval_ms(&image, "consumer", &request.group_id);
     let pending = caller
         .kafka
         .coordinators
         .request_group(&heartbeat.group, |shard, now, token| {
-            shard.consumer_heartbeat(now, token, &heartbeat, &topics)
+            shard.consumer_heartbeat_batched(now, token, &heartbeat, &topics, interval_ms)
         });
     match pending.await {
         Ok(GroupReply::Consumer(reply)) => build_response(reply),

@@ -26,7 +26,7 @@ pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DescribeGroups, 0, 6
 const NOT_FOUND_FROM: i16 = 6;
 
 fn handle(call: Call) -> Reply {
-    call.respond_later(serve)
+    call.respond_large(serve, |response| response.groups.len())
 }
 
 async fn serve(request: DescribeGroupsRequest, caller: Caller) -> DescribeGroupsResponse {

@@ -19,6 +19,7 @@ use crate::coordinators::shares::SHARES_TOPIC;
 use crate::coordinators::transactions::TRANSACTIONS_TOPIC;
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
+use crate::task::collect_in_turns;
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::FindCoordinator, 0, 6, handle);
 
@@ -52,7 +53,7 @@ async fn serve(request: FindCoordinatorRequest, caller: Caller) -> FindCoordinat
             ..find(request.key_type, &key, &caller)
         });
         return FindCoordinatorResponse {
-            coordinators: coordinators.collect(),
+            coordinators: collect_in_turns(coordinators).await,
             ..FindCoordinatorResponse::default()
         };
     }

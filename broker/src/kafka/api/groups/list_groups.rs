@@ -17,7 +17,7 @@ use crate::kafka::call::{Call, Caller, Reply};
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ListGroups, 0, 5, handle);
 
 fn handle(call: Call) -> Reply {
-    call.respond_later(serve)
+    call.respond_large(serve, |response| response.groups.len())
 }
 
 async fn serve(request: ListGroupsRequest, caller: Caller) -> ListGroupsResponse {

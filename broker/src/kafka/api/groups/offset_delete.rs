@@ -4,6 +4,8 @@
 //! Behaviour: responds once the deletion is stored. An unknown partition does not fail the others.
 //! Not done: nothing known.
 
+use std::collections::BTreeMap;
+
 use thalweg_coordinator::messages::{
     OffsetDeleteReply, OffsetDeleteRequest as Delete, Reply as GroupReply, TopicResults,
 };
@@ -98,6 +100,8 @@ fn known_partitions(
 
 /// Appends the shard's results to each topic, after the errors for unknown partitions.
 fn merge(responses: &mut Vec<OffsetDeleteResponseTopic>, results: &[TopicResults]) {
+    let names = responses.iter().enumerate().rev();
+    let mut places: BTreeMap<Str, usize> = names.map(|(at, it)| (it.name.clone(), at)).collect();
     for topic in results {
         let partitions = topic
             .partitions
@@ -106,10 +110,10 @@ fn merge(responses: &mut Vec<OffsetDeleteResponseTopic>, results: &[TopicResults
                 partition_index: result.partition.0,
                 error_code: result.error.code(),
             });
-        match responses
-            .iter_mut()
-            .find(|known| known.name == *topic.name.as_str())
-        {
+        let at = *places
+            .entry(topic.name.as_str().into())
+            .or_insert(responses.len());
+        match responses.get_mut(at) {
             Some(known) => known.partitions.extend(partitions),
             None => responses.push(OffsetDeleteResponseTopic {
                 name: Str::from(topic.name.as_str()),

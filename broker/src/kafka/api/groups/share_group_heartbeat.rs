@@ -40,11 +40,16 @@ async fn serve(request: ShareGroupHeartbeatRequest, caller: Caller) -> ShareGrou
 
     let heartbeat = parse_heartbeat(&request, &caller);
     let image = caller.kafka.cluster.image();
+    let interval_ms =
+        caller
+            .kafka
+            .config
+            .assignment_interval_ms(&image, "share", &request.group_id);
     let pending = caller
         .kafka
         .coordinators
         .request_group(&heartbeat.group, |shard, now, token| {
-            shard.share_heartbeat(now, token, &heartbeat, &ImageTopics(&image))
+            shard.share_heartbeat_batched(now, token, &heartbeat, &ImageTopics(&image), interval_ms)
         });
     match pending.await {
         Ok(GroupReply::Share(reply)) => build_response(reply),

@@ -1,5 +1,7 @@
 //! Authorization of requests about groups and committed offsets.
 
+use std::collections::BTreeMap;
+
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::{Operation, ResourceType};
 use thalweg_wire::messages::delete_groups_response::DeletableGroupResult;
@@ -324,13 +326,13 @@ fn authorize_groups(
     let denied_groups = remove_denied(&mut request.groups, |group| {
         rights.group(Operation::Describe, &group.group_id)
     });
-    let mut denied = Vec::new();
+    let mut denied = BTreeMap::new();
     for group in &mut request.groups {
         if let Some(topics) = &mut group.topics {
             let topics = remove_denied(topics, |topic| {
                 rights.topic_by_name_or_id(Operation::Describe, &topic.name, topic.topic_id)
             });
-            denied.push((group.group_id.clone(), topics));
+            denied.entry(group.group_id.clone()).or_insert(topics);
         }
     }
 
@@ -342,8 +344,7 @@ fn authorize_groups(
             found.retain(|topic| {
                 rights.topic_by_name_or_id(Operation::Describe, &topic.name, topic.topic_id)
             });
-            let requested = denied.iter_mut().find(|(id, _)| *id == group.group_id);
-            let Some((_, denied)) = requested else {
+            let Some(denied) = denied.get_mut(&group.group_id) else {
                 continue;
             };
             for topic in std::mem::take(denied) {

@@ -26,6 +26,7 @@ use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
 use crate::partition::appends::AppendWait;
 use crate::partition::housekeeping;
+use crate::task::collect_in_turns;
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DeleteRecords, 0, 2, handle);
 
@@ -39,7 +40,7 @@ async fn serve(request: DeleteRecordsRequest, caller: Caller) -> DeleteRecordsRe
     for topic in &request.topics {
         let partitions = topic.partitions.iter();
         let deletions = partitions.map(|partition| start(&caller, &topic.name, partition));
-        started.push(deletions.collect::<Vec<_>>());
+        started.push(collect_in_turns(deletions).await);
     }
 
     let deadline = Instant::now() + timeout;

@@ -16,20 +16,25 @@ use thalweg_wire::{ApiKey, Str};
 use crate::errors;
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
+use crate::task::collect_in_turns;
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DescribeProducers, 0, 0, handle);
 
 fn handle(call: Call) -> Reply {
-    call.respond(|request, caller| serve(&request, caller))
+    call.respond_large(
+        |request, caller| async move { serve(&request, &caller).await },
+        |response| {
+            let partitions = response.topics.iter().flat_map(|it| &it.partitions);
+            partitions.map(|it| it.active_producers.len()).sum()
+        },
+    )
 }
 
-fn serve(request: &DescribeProducersRequest, caller: &Caller) -> DescribeProducersResponse {
-    let topics = request.topics.iter().map(|topic| TopicResponse {
-        name: topic.name.clone(),
-        partitions: topic
-            .partition_indexes
-            .iter()
-            .map(|&index| match producers(caller, &topic.name, index) {
+async fn serve(request: &DescribeProducersRequest, caller: &Caller) -> DescribeProducersResponse {
+    let mut topics = Vec::new();
+    for topic in &request.topics {
+        let partitions = topic.partition_indexes.iter().map(|&index| {
+            match producers(caller, &topic.name, index) {
                 Ok(active_producers) => PartitionResponse {
                     partition_index: index,
                     active_producers,
@@ -41,12 +46,16 @@ fn serve(request: &DescribeProducersRequest, caller: &Caller) -> DescribeProduce
                     error_message: topic_error_message(caller, &topic.name),
                     ..PartitionResponse::default()
                 },
-            })
-            .collect(),
-    });
+            }
+        });
+        topics.push(TopicResponse {
+            name: topic.name.clone(),
+            partitions: collect_in_turns(partitions).await,
+        });
+    }
 
     DescribeProducersResponse {
-        topics: topics.collect(),
+        topics,
         ..DescribeProducersResponse::default()
     }
 }

@@ -34,6 +34,7 @@ use crate::limits::FETCH_WAIT_MAX;
 use crate::partition::wait::WaitCondition;
 use crate::security::QuotaType;
 use crate::shares::{Acquirer, Acquisition, SessionKey, SessionRequest};
+use crate::task::pause;
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ShareFetch, 1, 2, handle);
 
@@ -246,7 +247,9 @@ impl ShareFetch {
     ) -> Vec<(TopicIdPartition, Result<Acquisition, ErrorCode>)> {
         let mut found = Vec::with_capacity(requested.len());
         let (mut records_left, mut bytes_left) = (self.records_max, self.bytes_max);
+        bytes_left = bytes_left.min(self.kafka.network.room_for_records());
         for &(topic, partition) in requested {
+            pause().await;
             if records_left == 0 || bytes_left == 0 {
                 break;
             }

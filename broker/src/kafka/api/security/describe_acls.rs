@@ -15,6 +15,7 @@ use thalweg_wire::{ApiKey, Str};
 
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
+use crate::task::{collect_in_turns, pause};
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DescribeAcls, 1, 3, handle);
 
@@ -25,10 +26,13 @@ pub(super) const NO_AUTHORIZER: &str = "No authorizer is configured on the broke
 pub(super) const INVALID_FILTER: &str = "the ACL filter contains an unknown code";
 
 fn handle(call: Call) -> Reply {
-    call.respond(|request, caller| serve(&request, caller))
+    call.respond_large(
+        |request, caller| async move { serve(&request, &caller).await },
+        |response| response.resources.iter().map(|it| it.acls.len()).sum(),
+    )
 }
 
-fn serve(request: &DescribeAclsRequest, caller: &Caller) -> DescribeAclsResponse {
+async fn serve(request: &DescribeAclsRequest, caller: &Caller) -> DescribeAclsResponse {
     let refuse = |code: ErrorCode, message| DescribeAclsResponse {
         error_code: code.code(),
         error_message: Some(Str::from(message)),
@@ -58,6 +62,7 @@ fn serve(request: &DescribeAclsRequest, caller: &Caller) -> DescribeAclsResponse
     for (_, acl) in image.acls().iter().filter(|(_, acl)| filter.matches(acl)) {
         let key = (acl.resource, &acl.name, acl.pattern);
         resources.entry(key).or_default().push(acl);
+        pause().await;
     }
 
     let resources = resources
@@ -72,7 +77,7 @@ fn serve(request: &DescribeAclsRequest, caller: &Caller) -> DescribeAclsResponse
             }
         });
     DescribeAclsResponse {
-        resources: resources.collect(),
+        resources: collect_in_turns(resources).await,
         ..DescribeAclsResponse::default()
     }
 }

@@ -10,8 +10,11 @@
 //!
 //! Not done: the request's timeout is ignored; creation takes one group commit.
 
+use std::cell::RefCell;
+
+use futures_util::future::join_all;
 use thalweg_metadata::Controller;
-use thalweg_metadata::config::DescribedConfig;
+use thalweg_metadata::config::{ConfigLayers, DescribedConfig};
 use thalweg_metadata::controller::{
     Assignment, CreateTopics, CreatedTopic, NewTopic, Outcome, ReplicationFactor, TopicReply,
 };
@@ -25,7 +28,9 @@ use crate::errors;
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
 use crate::kafka::mutation_quota::MutationQuota;
+use crate::limits::TOPICS_PER_STEP;
 use crate::random::random_uuid;
+use crate::task::pause;
 
 pub(in crate::kafka::api) const API: Api =
     Api::new(ApiKey::CreateTopics, 2, 7, handle).for_controller();
@@ -34,7 +39,14 @@ pub(in crate::kafka::api) const API: Api =
 const QUOTA_ERROR_FROM: i16 = 6;
 
 fn handle(call: Call) -> Reply {
-    call.respond_later(serve)
+    call.respond_large(serve, |response| {
+        response
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.configs)
+            .map(Vec::len)
+            .sum()
+    })
 }
 
 async fn serve(request: CreateTopicsRequest, caller: Caller) -> CreateTopicsResponse {
@@ -61,16 +73,39 @@ async fn serve(request: CreateTopicsRequest, caller: Caller) -> CreateTopicsResp
         validate_only: request.validate_only,
     };
 
-    let mut quota = MutationQuota::new(&caller, QUOTA_ERROR_FROM, command.validate_only);
-    let create = |controller: &Controller<'_>| within_quota(controller, &command, &mut quota);
-    let replies = caller
-        .kafka
-        .cluster
-        .command(create)
-        .await
-        .map_err(|error| error.refusal());
+    let quota = RefCell::new(MutationQuota::new(
+        &caller,
+        QUOTA_ERROR_FROM,
+        command.validate_only,
+    ));
+    let cluster = &caller.kafka.cluster;
+    let default_partitions = ConfigLayers::new(
+        &cluster.image(),
+        cluster.node_id(),
+        cluster.static_configs(),
+    )
+    .broker_integer("num.partitions");
+    // The commands run one after the other, but wait for their leaders together.
+    let slices = command
+        .into_slices(default_partitions, TOPICS_PER_STEP)
+        .into_iter();
+    let results = join_all(slices.map(|slice| create(&caller, slice, &quota))).await;
+    CreateTopicsResponse {
+        topics: results.into_iter().flatten().chain(refused).collect(),
+        throttle_time_ms: quota.into_inner().finish(),
+    }
+}
 
-    let mut topics: Vec<_> = match replies {
+async fn create(
+    caller: &Caller,
+    command: CreateTopics,
+    quota: &RefCell<MutationQuota<'_>>,
+) -> Vec<CreatableTopicResult> {
+    let decide =
+        |controller: &Controller<'_>| within_quota(controller, &command, &mut quota.borrow_mut());
+    let replies = caller.kafka.cluster.command(decide).await;
+    pause().await;
+    match replies.map_err(|error| error.refusal()) {
         Ok(replies) => replies.into_iter().map(result).collect(),
         Err(refusal) => {
             let names = command.topics.into_iter().map(|topic| topic.name);
@@ -83,11 +118,6 @@ async fn serve(request: CreateTopicsRequest, caller: Caller) -> CreateTopicsResp
                 })
                 .collect()
         }
-    };
-    topics.extend(refused);
-    CreateTopicsResponse {
-        topics,
-        throttle_time_ms: quota.finish(),
     }
 }
 

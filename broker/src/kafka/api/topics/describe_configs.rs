@@ -6,10 +6,12 @@
 //! Groups and subscriptions need not exist. From 3: the type of each setting; its documentation is
 //! null.
 //! A request that names `thalweg.transforms.status` gets this node's counters of a topic's transforms.
+//! A request with one resource of the type for tables gets the entries that describe them.
 //! Not done: documentation texts are not returned.
 
 use std::collections::BTreeSet;
 
+use thalweg_client::tables;
 use thalweg_client::transforms::STATUS_CONFIG;
 use thalweg_metadata::config::{ConfigLayers, ConfigResource, ConfigSource, DescribedConfig};
 use thalweg_metadata::controller::Refusal;
@@ -26,6 +28,7 @@ use super::incremental_alter_configs::BROKER_LOGGER;
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
 use crate::kafka::rights::Rights;
+use crate::task::collect_in_turns;
 use crate::{errors, logging};
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DescribeConfigs, 1, 4, handle);
@@ -35,10 +38,13 @@ const MALFORMED: &str = "This most likely occurs because of a request being malf
     message was sent to an incompatible broker. See the broker logs for more details.";
 
 fn handle(call: Call) -> Reply {
-    call.respond(|request, caller| serve(&request, caller))
+    call.respond_large(
+        |request, caller| async move { serve(&request, &caller).await },
+        |response| response.results.iter().map(|it| it.configs.len()).sum(),
+    )
 }
 
-fn serve(request: &DescribeConfigsRequest, caller: &Caller) -> DescribeConfigsResponse {
+async fn serve(request: &DescribeConfigsRequest, caller: &Caller) -> DescribeConfigsResponse {
     let image = caller.kafka.cluster.image();
     let layers = ConfigLayers::new(
         &image,
@@ -56,6 +62,8 @@ fn serve(request: &DescribeConfigsRequest, caller: &Caller) -> DescribeConfigsRe
 
         let described = if resource.resource_type == BROKER_LOGGER {
             describe_loggers(&resource.resource_name, &layers)
+        } else if resource.resource_type == tables::RESOURCE_TYPE && request.resources.len() == 1 {
+            Ok(super::tables::describe(&resource.resource_name, caller))
         } else {
             let to_wire = |config| result(&config, request.include_synonyms);
             describe(resource, &layers).map(|configs| {
@@ -88,7 +96,7 @@ fn serve(request: &DescribeConfigsRequest, caller: &Caller) -> DescribeConfigsRe
     });
 
     DescribeConfigsResponse {
-        results: results.collect(),
+        results: collect_in_turns(results).await,
         ..DescribeConfigsResponse::default()
     }
 }

@@ -16,6 +16,7 @@ use thalweg_wire::{ApiKey, Str};
 
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
+use crate::task::pause;
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DescribeTransactions, 0, 0, handle);
 
@@ -29,6 +30,7 @@ async fn serve(
 ) -> DescribeTransactionsResponse {
     let mut transaction_states = Vec::with_capacity(request.transactional_ids.len());
     for id in request.transactional_ids {
+        pause().await;
         let transactional_id = TransactionalId::from(&*id);
         let found = caller
             .kafka

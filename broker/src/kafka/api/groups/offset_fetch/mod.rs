@@ -30,6 +30,7 @@ use self::group::GroupRead;
 use crate::coordinators::instances::PendingReply;
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
+use crate::task::{collect_in_turns, pause};
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::OffsetFetch, 1, 10, handle);
 
@@ -39,7 +40,7 @@ const GROUPS_FROM: i16 = 8;
 const GROUP_ERROR_FROM: i16 = 2;
 
 fn handle(call: Call) -> Reply {
-    call.respond_later(serve)
+    call.respond_large(serve, |response| response.groups.len())
 }
 
 async fn serve(request: OffsetFetchRequest, caller: Caller) -> OffsetFetchResponse {
@@ -54,9 +55,7 @@ async fn serve(request: OffsetFetchRequest, caller: Caller) -> OffsetFetchRespon
     }
 
     let groups = request.groups.into_iter();
-    let reads: Vec<_> = groups
-        .map(|group| GroupRead::plan(group, stable, &caller))
-        .collect();
+    let reads = collect_in_turns(groups.map(|group| GroupRead::plan(group, stable, &caller))).await;
 
     // Submit all lookups before awaiting any, so that they wait concurrently.
     let mut pending = Vec::with_capacity(reads.len());
@@ -67,6 +66,7 @@ async fn serve(request: OffsetFetchRequest, caller: Caller) -> OffsetFetchRespon
     let mut groups = Vec::with_capacity(reads.len());
     for (read, pending) in reads.iter().zip(pending) {
         groups.push(read.response(await_reply(pending).await, &caller));
+        pause().await;
     }
     OffsetFetchResponse {
         groups,

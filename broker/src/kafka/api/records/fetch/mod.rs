@@ -33,7 +33,7 @@ use thalweg_wire::messages::FetchRequest;
 use thalweg_wire::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
 use thalweg_wire::{ApiKey, Message};
 
-use self::read::{Limits, PartitionRead};
+use self::read::{Limits, PartitionRead, Pass};
 use self::session::{FetchKind, RequestedPartition};
 use super::new_leader::{NewLeaders, await_leaders, moved_partition};
 use crate::kafka::KafkaApi;
@@ -123,12 +123,15 @@ fn handle(call: Call) -> Reply {
         return Reply::later(fetch.serve_views());
     }
 
-    let found = fetch.read();
+    let pass = Pass::begin(&fetch);
     let read = fetch.kafka.clock.tick();
     let elapsed = read.0 - now.0;
     fetch.kafka.metrics.fetch.read.record(elapsed);
 
-    match found {
+    if pass.interruption.is_some() {
+        return Reply::later(fetch.resume(pass));
+    }
+    match fetch.assess(pass.found) {
         Ok(found)
             if found.iter().any(PartitionRead::is_unverified)
                 || !fetch.moved_partitions(&found).is_empty() =>
@@ -169,9 +172,31 @@ struct Shortfall {
 }
 
 impl Fetch {
-    /// Reads the available records. Returns a shortfall if the fetch should wait for more.
-    fn read(&self) -> Result<Vec<PartitionRead>, Shortfall> {
-        let found = read::read_partitions(&self.kafka, &self.requested, &self.limits);
+    /// Continues after the first pass was interrupted.
+    async fn resume(self, pass: Pass) -> Outcome {
+        match self.read(pass).await {
+            Ok(found) => self.verify_and_finish(found).await,
+            Err(shortfall) => {
+                let since = self.kafka.clock.tick();
+                self.wait(shortfall, since).await
+            }
+        }
+    }
+
+    /// Reads the available records. A shortfall is current, so a wait for it misses nothing.
+    async fn read(&self, mut pass: Pass) -> Result<Vec<PartitionRead>, Shortfall> {
+        loop {
+            pass = pass.complete(self).await;
+            let is_outdated = pass.is_outdated(&self.kafka);
+            match self.assess(pass.found) {
+                Err(_) if is_outdated => pass = Pass::begin(self),
+                assessed => return assessed,
+            }
+        }
+    }
+
+    /// Returns a shortfall if the fetch should wait for more.
+    fn assess(&self, found: Vec<PartitionRead>) -> Result<Vec<PartitionRead>, Shortfall> {
         let bytes: usize = found.iter().map(PartitionRead::bytes).sum();
         let enough = bytes >= self.bytes_min
             || found.iter().any(PartitionRead::cannot_wait)
@@ -208,10 +233,10 @@ impl Fetch {
     async fn wait(self, mut shortfall: Shortfall, since: Tick) -> Outcome {
         loop {
             if !self.wait_for(shortfall).await {
-                let found = read::read_partitions(&self.kafka, &self.requested, &self.limits);
+                let found = Pass::begin(&self).complete(&self).await.found;
                 return self.verify_and_finish(found).await;
             }
-            match self.read() {
+            match self.read(Pass::begin(&self)).await {
                 Ok(found) => {
                     let waited = self.kafka.clock.tick().0 - since.0;
                     self.kafka.metrics.fetch.wait.record(waited);

@@ -1,7 +1,8 @@
-//! Reads the partitions of a fetch once, without waiting.
+//! Reads the partitions of a fetch once, without waiting for new records.
 
 use std::rc::Rc;
 
+use thalweg_log::disk::cached_only::{Attempts, Miss};
 use thalweg_log::{AbortedTxn, GroupId};
 use thalweg_model::acl::Operation;
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
@@ -11,18 +12,26 @@ use thalweg_wire::fetch::{FetchedPartition, Piece};
 use thalweg_wire::messages::FetchRequest;
 use thalweg_wire::messages::fetch_response::{AbortedTransaction, EpochEndOffset};
 
+use super::Fetch;
 use super::session::{RequestedPartition, TopicKey};
 use crate::cluster::TopicRoute;
 use crate::errors;
 use crate::kafka::KafkaApi;
 use crate::kafka::api::permission::Rights;
+use crate::limits::PARTITIONS_FROM_FILES_MAX;
 use crate::metrics::Traffic;
-use crate::net::piece::{FileExtent, from_read};
+use crate::net::piece::{FileExtent, from_read, memory};
+use crate::partition::lookups::load;
 use crate::records::read::fetch::{FetchOutcome, PartitionFetch};
+use crate::scheduler::turns::is_turn_over;
+use crate::task::pause;
 use crate::tiered::TierReadRequest;
 
 /// First version that names topics by id.
 const TOPIC_ID_FROM: i16 = 13;
+
+/// A pass looks at the clock once for this many partitions.
+const PARTITIONS_PER_STEP: usize = 64;
 
 /// The limits and options of a fetch.
 #[derive(Clone, Debug)]
@@ -150,19 +159,82 @@ impl PartitionRead {
     }
 }
 
-/// Reads the partitions in order until the response is full.
-pub(super) fn read_partitions(
-    kafka: &Rc<KafkaApi>,
-    requested: &[RequestedPartition],
-    limits: &Limits,
-) -> Vec<PartitionRead> {
-    let mut bytes_left = limits.bytes_max;
-    let mut has_data = false;
-    // A topic's partitions are adjacent, so they share one ACL check.
-    let mut last_checked: Option<(&TopicKey, bool)> = None;
-    requested
-        .iter()
-        .map(|requested| {
+/// Why a pass has stopped before its last partition.
+pub(super) enum Interruption {
+    TurnOver,
+    Uncached(Miss),
+}
+
+/// One read of the partitions, in order until the response is full.
+pub(super) struct Pass {
+    pub(super) found: Vec<PartitionRead>,
+    bytes_left: usize,
+    with_data: usize,
+    /// The attempts at the next partition.
+    attempts: Attempts,
+    pub(super) interruption: Option<Interruption>,
+    /// Whether other tasks have run since the first partition was read.
+    has_waited: bool,
+}
+
+impl Pass {
+    /// Reads as many partitions as it can without waiting.
+    pub(super) fn begin(fetch: &Fetch) -> Self {
+        let mut pass = Self {
+            found: Vec::with_capacity(fetch.requested.len()),
+            bytes_left: fetch.limits.bytes_max,
+            with_data: 0,
+            attempts: Attempts::default(),
+            interruption: None,
+            has_waited: false,
+        };
+        pass.interruption = pass.advance(fetch).err();
+        pass
+    }
+
+    /// Reads the remaining partitions.
+    pub(super) async fn complete(mut self, fetch: &Fetch) -> Self {
+        let (mut charge, mut charged) = (None, 0);
+        while let Some(interruption) = self.interruption.take() {
+            let charge = charge.get_or_insert_with(|| fetch.kafka.network.response_charge());
+            let pieces = self.found[charged..]
+                .iter()
+                .flat_map(|found| &found.partition.records);
+            charge.set(charge.held() + pieces.map(memory).sum::<usize>());
+            charged = self.found.len();
+            self.has_waited = true;
+            match interruption {
+                Interruption::TurnOver => pause().await,
+                Interruption::Uncached(miss) => load(miss).await,
+            }
+            self.interruption = self.advance(fetch).err();
+        }
+        self
+    }
+
+    /// Whether a partition has changed since it was read. A wait that begins now would miss that.
+    pub(super) fn is_outdated(&self, kafka: &KafkaApi) -> bool {
+        let has_changed = |found: &PartitionRead| {
+            found.group.is_some_and(|group| {
+                let marks = kafka.partitions.marks(group, None);
+                let marks = marks.or_else(|_| kafka.partitions.follower_marks(group, None));
+                !marks.is_ok_and(|marks| {
+                    marks.high_watermark.value() == found.partition.high_watermark
+                        && marks.last_stable.value() == found.partition.last_stable_offset
+                })
+            })
+        };
+        self.has_waited && self.found.iter().any(has_changed)
+    }
+
+    fn advance(&mut self, fetch: &Fetch) -> Result<(), Interruption> {
+        let Fetch { kafka, limits, .. } = fetch;
+        // A topic's partitions are adjacent, so they share one ACL check.
+        let mut last_checked: Option<(&TopicKey, bool)> = None;
+        for (count, requested) in (1_usize..).zip(&fetch.requested[self.found.len()..]) {
+            if count.is_multiple_of(PARTITIONS_PER_STEP) && is_turn_over() {
+                return Err(Interruption::TurnOver);
+            }
             let topic = &requested.topic;
             let is_allowed = match (&limits.rights, last_checked) {
                 (None, _) => true,
@@ -173,33 +245,44 @@ pub(super) fn read_partitions(
             };
             last_checked = Some((topic, is_allowed));
             if !is_allowed {
-                let code = ErrorCode::TopicAuthorizationFailed.code();
-                let mut partition = FetchedPartition::failed(requested.partition.partition, code);
-                partition.aborted_transactions = Some(Vec::new());
-                return PartitionRead {
-                    group: None,
-                    partition,
-                    has_more: false,
-                    download: None,
-                    traffic: None,
-                };
+                self.found.push(denied(requested));
+                continue;
             }
-            let found = read_partition(kafka, requested, limits, bytes_left, !has_data);
+
+            let found =
+                read_partition(kafka, requested, limits, self).map_err(Interruption::Uncached)?;
+            self.attempts = Attempts::default();
             let bytes = found.bytes();
-            bytes_left = bytes_left.saturating_sub(bytes);
-            has_data |= bytes > 0;
-            found
-        })
-        .collect()
+            self.bytes_left = self.bytes_left.saturating_sub(bytes);
+            self.with_data += usize::from(bytes > 0);
+            if self.with_data >= PARTITIONS_FROM_FILES_MAX && kafka.network.is_short_of_memory() {
+                self.bytes_left = 0;
+            }
+            self.found.push(found);
+        }
+        Ok(())
+    }
+}
+
+fn denied(requested: &RequestedPartition) -> PartitionRead {
+    let code = ErrorCode::TopicAuthorizationFailed.code();
+    let mut partition = FetchedPartition::failed(requested.partition.partition, code);
+    partition.aborted_transactions = Some(Vec::new());
+    PartitionRead {
+        group: None,
+        partition,
+        has_more: false,
+        download: None,
+        traffic: None,
+    }
 }
 
 fn read_partition(
     kafka: &Rc<KafkaApi>,
     requested: &RequestedPartition,
     limits: &Limits,
-    bytes_left: usize,
-    at_least_one: bool,
-) -> PartitionRead {
+    pass: &mut Pass,
+) -> Result<PartitionRead, Miss> {
     let request = &requested.partition;
     let route = route(kafka, requested, limits);
     let failed = |error: ErrorCode| PartitionRead {
@@ -213,7 +296,7 @@ fn read_partition(
         let mut found = failed(error);
         // An empty list rather than null, for a partition that was never read.
         found.partition.aborted_transactions = Some(Vec::new());
-        found
+        Ok(found)
     };
 
     let Some(route) = &route else {
@@ -228,7 +311,7 @@ fn read_partition(
         Err(ErrorCode::UnknownTopicOrPartition) => {
             return unknown(ErrorCode::UnknownTopicOrPartition);
         }
-        Err(error) => return failed(error),
+        Err(error) => return Ok(failed(error)),
     };
 
     let fetch = PartitionFetch {
@@ -236,17 +319,19 @@ fn read_partition(
         partition: PartitionIndex(request.partition),
         group,
         from: Offset::from_wire(request.fetch_offset),
-        bytes_max: bytes_left.min(usize::try_from(request.partition_max_bytes).unwrap_or(0)),
-        at_least_one,
+        bytes_max: pass
+            .bytes_left
+            .min(usize::try_from(request.partition_max_bytes).unwrap_or(0)),
+        at_least_one: pass.with_data == 0,
         isolation: limits.isolation,
         leader_epoch: LeaderEpoch::from_wire(request.current_leader_epoch),
         last_fetched_epoch: LeaderEpoch::from_wire(request.last_fetched_epoch),
         rack: limits.rack.as_deref(),
-        from_files: kafka.network.response_bytes() >= kafka.config.memory().responses(),
+        from_files: kafka.network.is_short_of_memory(),
         has_sendfile: limits.has_sendfile,
     };
 
-    match kafka.reader.fetch(&fetch) {
+    Ok(match pass.attempts.run(|| kafka.reader.fetch(&fetch))? {
         Ok(outcome) => from_outcome(&fetch, outcome),
         Err(error) => {
             if let AccessError::Log(cause) = &error {
@@ -255,7 +340,7 @@ fn read_partition(
             }
             failed(errors::access(&error))
         }
-    }
+    })
 }
 
 /// The result of a read in the form of the response.

@@ -1,6 +1,6 @@
 //! Fetch sessions (KIP-227), which let a client list its partitions once instead of in every fetch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use thalweg_model::{ErrorCode, Tick, Uuid};
@@ -225,10 +225,18 @@ fn take_partitions(request: &mut FetchRequest) -> Vec<RequestedPartition> {
 /// Applies what an incremental fetch adds, changes and forgets.
 fn update(requested: &mut Vec<RequestedPartition>, request: &mut FetchRequest) {
     let forgotten = std::mem::take(&mut request.forgotten_topics_data);
-    for topic in &forgotten {
+    let forgotten = forgotten.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(|&partition| (topic.topic_id, topic.topic.as_str(), partition))
+    });
+    let forgotten: BTreeSet<_> = forgotten.collect();
+    if !forgotten.is_empty() {
         requested.retain(|known| {
-            let same = known.topic.id == topic.topic_id && known.topic.name == topic.topic;
-            !(same && topic.partitions.contains(&known.partition.partition))
+            !forgotten.contains(&(
+                known.topic.id,
+                known.topic.name.as_str(),
+                known.partition.partition,
+            ))
         });
     }
 

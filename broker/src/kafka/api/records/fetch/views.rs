@@ -32,12 +32,19 @@ impl Fetch {
     pub(super) async fn serve_views(self) -> Outcome {
         let mut readers = self.readers();
         let mut may_wait = true;
+        let network = std::rc::Rc::clone(&self.kafka.network);
+        let mut computed = network.response_charge();
         loop {
             let mut failed = Vec::new();
             let mut bytes_left = self.limits.bytes_max;
+            computed.set(0);
             for (index, reader) in &mut readers {
+                bytes_left = bytes_left.min(network.room_for_records());
                 let partition_max = self.requested[*index].partition.partition_max_bytes;
                 let bytes_max = usize::try_from(partition_max).unwrap_or(0).min(bytes_left);
+                // Other fetches run meanwhile, and must not take the same room.
+                let before = computed.held();
+                computed.set(before + bytes_max);
                 if let Err(error) = reader
                     .advance(&self.kafka.reader, bytes_max, self.deadline)
                     .await
@@ -46,10 +53,12 @@ impl Fetch {
                     tracing::warn!(view = %reader.topic(), %error, "a view cannot be read");
                     failed.push((*index, error.code()));
                 }
+                computed.set(before + reader.bytes());
                 bytes_left = bytes_left.saturating_sub(reader.bytes());
             }
 
-            let found = read::read_partitions(&self.kafka, &self.requested, &self.limits);
+            let pass = read::Pass::begin(&self).complete(&self).await;
+            let (is_outdated, found) = (pass.is_outdated(&self.kafka), pass.found);
             let bytes: usize = found.iter().map(PartitionRead::bytes).sum();
             let view_bytes: usize = readers.iter().map(|(_, reader)| reader.bytes()).sum();
             let enough = bytes + view_bytes >= self.bytes_min
@@ -63,9 +72,10 @@ impl Fetch {
                 return self.finish_views(found, readers, &failed).await;
             }
 
-            if !readers
-                .iter()
-                .all(|(_, reader)| reader.is_at_end(&self.kafka.reader))
+            if is_outdated
+                || !readers
+                    .iter()
+                    .all(|(_, reader)| reader.is_at_end(&self.kafka.reader))
             {
                 continue;
             }

@@ -1,0 +1,199 @@
+//! Busy clients cause no election, and their own requests get the right results.
+
+use std::thread;
+
+use thalweg_model::batch::StoredBatch;
+use thalweg_model::compression::Compression;
+use thalweg_wire::Str;
+use thalweg_wire::messages::create_topics_request::CreatableTopic;
+use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
+use thalweg_wire::messages::{
+    ConsumerGroupHeartbeatRequest, CreateTopicsRequest, DescribeConfigsRequest,
+    FindCoordinatorRequest, ProduceRequest,
+};
+
+use crate::harness::{Broker, batch, eventually, fetch_request, produce_request};
+use crate::metrics::MetricsPage;
+use crate::trio::{COMBINED, TestCluster, create};
+
+/// This is more than one slice of a request has, and than one step reconfigures.
+const TOPICS: usize = 250;
+const TOPIC_RESOURCE: i8 = 2;
+const BROKER_RESOURCE: i8 = 4;
+
+/// The elections and the timeouts of heartbeats on all nodes.
+pub(crate) fn disturbances(cluster: &TestCluster) -> [u64; 2] {
+    let pages = Vec::from_iter(cluster.running.iter().flatten().map(MetricsPage::scrape));
+    ["thalweg_elections_total", "thalweg_peer_timeouts_total"]
+        .map(|name| pages.iter().map(|page| page.count(name)).sum())
+}
+
+/// Creates topics with one replica in one request.
+pub(crate) fn create_topics(broker: &Broker, count: usize, num_partitions: i32) {
+    let topic = |number| CreatableTopic {
+        name: Str::from(format!("many.{number:03}")),
+        num_partitions,
+        replication_factor: 1,
+        ..CreatableTopic::default()
+    };
+    let request = CreateTopicsRequest {
+        topics: (0..count).map(topic).collect(),
+        timeout_ms: 60_000,
+        ..CreateTopicsRequest::default()
+    };
+    let results = broker.connect().call(&request, 7).unwrap().topics;
+    let created = results.iter().map(|it| (&it.name, it.error_code));
+    assert!(created.eq(request.topics.iter().map(|it| (&it.name, 0))));
+}
+
+/// Four producers pipeline uncompressed batches to a topic that stores them with gzip.
+fn produce_for_recompression(leader: &Broker) {
+    const BATCHES: u8 = 8;
+    const RECORDS: usize = 250;
+    let mut client = leader.connect();
+    assert_eq!(
+        client.set_config(TOPIC_RESOURCE, "t", "compression.type", "gzip"),
+        0
+    );
+    let text = String::from_iter((0..200_u32).map(|number| number.pow(4).to_string()));
+    thread::scope(|scope| {
+        for producer in 0..4 {
+            let (mut client, text) = (leader.connect(), text.as_bytes());
+            scope.spawn(move || {
+                for number in 0..BATCHES {
+                    let values = vec![[&[producer, number], text].concat(); RECORDS];
+                    client
+                        .send(&produce_request("t", 0, batch(&values, None)), 9)
+                        .unwrap();
+                }
+                for _ in 0..BATCHES {
+                    let response = client.receive_response::<ProduceRequest>(9).unwrap();
+                    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+                }
+            });
+        }
+    });
+
+    let stored = client.read_all("t", 0).unwrap();
+    for producer in 0..4 {
+        let own = stored.iter().filter(|(_, value)| value[0] == producer);
+        assert!(
+            own.map(|(_, value)| value[1])
+                .eq((0..BATCHES).flat_map(|number| [number; RECORDS]))
+        );
+    }
+    let mut fetched = client.call(&fetch_request("t", 0, 0), 11).unwrap();
+    let first =
+        StoredBatch::split_first(fetched.responses[0].partitions[0].records.as_mut().unwrap());
+    assert_eq!(
+        first.unwrap().header().attributes.compression(),
+        Some(Compression::Gzip)
+    );
+}
+
+/// Members join by a pattern, each on its own connection, until they share all topics evenly.
+fn form_group(cluster: &TestCluster) {
+    const MEMBERS: usize = 50;
+    let find = FindCoordinatorRequest {
+        key: Str::from("g"),
+        ..FindCoordinatorRequest::default()
+    };
+    let coordinator = || cluster.node(0).connect().call(&find, 3).unwrap().node_id;
+    assert!(eventually(|| coordinator() > 0));
+    let coordinator = cluster.node(usize::try_from(coordinator() - 1).unwrap());
+    let member = |number: usize| {
+        // A member that owns nothing has nothing to revoke.
+        let request = ConsumerGroupHeartbeatRequest {
+            group_id: Str::from("g"),
+            member_id: Str::from(number.to_string()),
+            rebalance_timeout_ms: 60_000,
+            subscribed_topic_regex: Some(Str::from("many.*")),
+            topic_partitions: Some(Vec::new()),
+            ..ConsumerGroupHeartbeatRequest::default()
+        };
+        (coordinator.connect(), request)
+    };
+    let mut members = Vec::from_iter((0..MEMBERS).map(member));
+    assert!(eventually(|| {
+        for (client, request) in &mut members {
+            client.send(request, 1).unwrap();
+        }
+        let assigned = members.iter_mut().map(|(client, request)| {
+            let response = client
+                .receive_response::<ConsumerGroupHeartbeatRequest>(1)
+                .unwrap();
+            request.member_epoch = response.member_epoch;
+            response
+                .assignment
+                .map_or(0, |it| it.topic_partitions.len())
+        });
+        Vec::from_iter(assigned) == [TOPICS / MEMBERS; MEMBERS]
+    }));
+}
+
+/// Many connections ask for the configs of many topics at once. The first response is so large that
+/// another thread encodes it.
+fn describe_in_a_burst(broker: &Broker) {
+    let resource = DescribeConfigsResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: Str::from("t"),
+        configuration_keys: None,
+    };
+    let sent = [800].into_iter().chain([40; 40]).map(|count| {
+        let request = DescribeConfigsRequest {
+            resources: vec![resource.clone(); count],
+            ..DescribeConfigsRequest::default()
+        };
+        let mut client = broker.connect();
+        client.send(&request, 4).unwrap();
+        (client, count)
+    });
+    for (mut client, count) in Vec::from_iter(sent) {
+        let results = client
+            .receive_response::<DescribeConfigsRequest>(4)
+            .unwrap()
+            .results;
+        assert_eq!(
+            results.iter().filter(|it| it.configs.len() > 25).count(),
+            count
+        );
+    }
+}
+
+#[test]
+fn busy_clients_cause_no_election_and_no_duplicate() {
+    let cluster = TestCluster::start_roles(&[COMBINED; 3]);
+    create(&mut cluster.node(0).connect());
+    let leader = cluster.node(cluster.await_leader());
+    let before = disturbances(&cluster);
+
+    create_topics(leader, TOPICS, 1);
+    produce_for_recompression(leader);
+    form_group(&cluster);
+    describe_in_a_burst(leader);
+    assert_eq!(disturbances(&cluster), before);
+    assert!(
+        MetricsPage::scrape(leader)
+            .get("thalweg_shard_stall_cpu_seconds{cause=\"DescribeConfigs\"}")
+            > 0.0
+    );
+}
+
+#[test]
+fn a_changed_default_reaches_the_last_of_many_topics() {
+    const MESSAGE_TOO_LARGE: i16 = 10;
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(dir.path());
+    create_topics(&broker, TOPICS, 1);
+    let mut client = broker.connect();
+    assert_eq!(
+        client.set_config(BROKER_RESOURCE, "", "message.max.bytes", "500"),
+        0
+    );
+    let (last, records) = (format!("many.{}", TOPICS - 1), batch(&[vec![0; 600]], None));
+    assert!(eventually(|| client
+        .produce(&last, 0, records.clone())
+        .unwrap()
+        .0
+        == MESSAGE_TOO_LARGE));
+}
