@@ -8,6 +8,7 @@ mod balancing;
 #[cfg(feature = "defects")]
 pub mod bank;
 mod bucket;
+mod busy;
 mod catalog;
 mod clients;
 mod cluster_state;
@@ -48,6 +49,8 @@ mod world;
 mod write_caching;
 
 pub use balancing::{Model, Thread, check_balancer};
+#[doc(hidden)]
+pub use busy::keep_busy_leaders;
 #[doc(hidden)]
 pub use election_scenarios::{elect_corrupt_replica, elect_damaged_replica, elect_stale_replica};
 pub use late_assignment::commit_assignment_late;

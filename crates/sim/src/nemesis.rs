@@ -80,6 +80,10 @@ impl World {
         if self.swarm.pauses && self.random.percent(20) {
             let (leader, now) = (self.random_leader().unwrap_or(id), self.schedule.now());
             let until = Tick(now.0 + self.random.below(PAUSE_US_MAX));
+            if self.swarm.busy_nodes && until.0.is_multiple_of(2) {
+                self.make_busy(leader, until);
+                return Ok(());
+            }
             self.trace
                 .note(now, || format!("{leader} is paused until {until:?}"));
             self.paused.insert(leader, until);

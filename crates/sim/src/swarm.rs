@@ -112,6 +112,8 @@ pub(crate) struct Swarm {
     pub(crate) racks: Vec<u64>,
     /// Processes are paused for a while.
     pub(crate) pauses: bool,
+    /// Nodes are busy for a while.
+    pub(crate) busy_nodes: bool,
     /// Bytes per second that a leader reads for replicas that are behind.
     pub(crate) throttle: Option<u64>,
     /// How long the metadata quorum waits for an absent voter after a power loss of all nodes.
@@ -152,8 +154,8 @@ impl Swarm {
         }
     }
 
-    /// Lowers thresholds in every third seed above 1,000. The seeds that tests and the bug bank
-    /// name keep their runs.
+    /// Lowers thresholds, and adds busy nodes to pauses, in every third seed above 1,000. The seeds
+    /// that tests and the bug bank name keep their runs.
     pub(crate) fn vary_thresholds(&mut self, seed: u64) {
         const KEPT: [u64; 8] = [
             6_510, 22_854, 40_419, 60_675, 400_506, 401_043, 402_249, 409_491,
@@ -164,6 +166,7 @@ impl Swarm {
             self.thresholds = thresholds::draw_storage(random);
             self.log = thresholds::draw_log(random, &self.log);
             self.tail_bytes_max >>= random.below(16);
+            self.busy_nodes = self.pauses;
         }
     }
 
@@ -251,6 +254,7 @@ impl Swarm {
             balances: false,
             racks: Vec::new(),
             pauses: false,
+            busy_nodes: false,
             throttle: None,
             quorum_wait_ms: if extra_random.percent(50) {
                 120_000

@@ -52,6 +52,16 @@ pub(crate) enum Event {
         to: BrokerId,
         incarnation: u64,
     },
+    /// A busy node's other thread repeats its heartbeats.
+    StandIn {
+        node: BrokerId,
+        until: Tick,
+    },
+    /// The notice that comes with such a heartbeat arrives.
+    Busy {
+        from: BrokerId,
+        to: BrokerId,
+    },
     Control {
         from: BrokerId,
         to: BrokerId,
@@ -92,6 +102,7 @@ impl Event {
             | Self::Tick(node)
             | Self::Deliver { to: node, .. }
             | Self::Heartbeat { to: node, .. }
+            | Self::Busy { to: node, .. }
             | Self::Control { to: node, .. }
             | Self::ConnectionReset { at: node, .. }
             | Self::Start(node)
@@ -102,6 +113,7 @@ impl Event {
             | Self::FreeDiskSpace(_)
             | Self::HealNetwork
             | Self::Fault
+            | Self::StandIn { .. }
             | Self::Outage(_)
             | Self::Strike(_)
             | Self::LatePut(..) => None,
@@ -407,6 +419,14 @@ impl World {
             } => {
                 self.node(to).on_heartbeat(from, incarnation, now);
                 self.process_outputs(to)
+            }
+            Event::StandIn { node, until } => {
+                self.stand_in(node, until);
+                Ok(())
+            }
+            Event::Busy { from, to } => {
+                self.node(to).on_peer_busy(from);
+                Ok(())
             }
             Event::Control { from, to, message } => {
                 if !matches!(message, ControlMessage::Status(_)) {

@@ -124,6 +124,8 @@ pub(crate) struct SimNode {
     pub(crate) id: BrokerId,
     /// Incremented at every start and crash. Events of earlier incarnations are ignored.
     pub(crate) incarnation: u64,
+    /// The seed of the running shard, which its heartbeats carry.
+    shard_seed: u64,
     /// The node is down, and its restart is already arranged.
     pub(crate) is_start_scheduled: bool,
     /// A folder was deleted or a bit has flipped: only then may a start find a replica damaged.
@@ -214,6 +216,7 @@ impl SimNode {
             }),
             id,
             incarnation: 0,
+            shard_seed: 0,
             is_start_scheduled: true,
             may_start_damaged: false,
             flipped: Flipped::new(),
@@ -260,6 +263,7 @@ impl SimNode {
 
         let now = self.clock(at);
         let seed = self.random.roll();
+        self.shard_seed = seed;
         let opened = self.open(&self.disk, seed, now);
         let shard = match opened {
             Ok(shard) => shard,
@@ -409,6 +413,21 @@ impl SimNode {
         let now = self.clock(at);
         if let Some(running) = &mut self.running {
             running.shard.on_heartbeat(from, incarnation, now);
+        }
+    }
+
+    /// The receivers of this node's heartbeats, each with the incarnation in them.
+    pub(crate) fn heartbeats(&self) -> Vec<(BrokerId, u64)> {
+        let linked = self
+            .running
+            .iter()
+            .flat_map(|running| running.shard.linked_nodes());
+        linked.map(|node| (node, self.shard_seed)).collect()
+    }
+
+    pub(crate) fn on_peer_busy(&mut self, other: BrokerId) {
+        if let Some(running) = &mut self.running {
+            running.shard.on_peer_busy(other);
         }
     }
 

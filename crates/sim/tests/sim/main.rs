@@ -4,6 +4,7 @@
 
 mod anomalies;
 mod balancing;
+mod busy;
 mod elections;
 mod history;
 mod replacement;
