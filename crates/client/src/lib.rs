@@ -13,6 +13,8 @@ mod admin;
 #[cfg(feature = "aws")]
 #[doc(hidden)]
 pub mod aws;
+#[doc(hidden)]
+pub mod cgroup;
 mod compaction;
 mod connection;
 mod controller;
@@ -33,6 +35,8 @@ mod pool;
 mod portable_security;
 mod produce_frame;
 mod producer;
+#[doc(hidden)]
+pub mod providers;
 mod registry;
 mod registry_call;
 mod retry;
@@ -40,6 +44,8 @@ mod router;
 mod security;
 mod smartmodules;
 pub mod sql;
+#[doc(hidden)]
+pub mod tables;
 mod token;
 #[doc(hidden)]
 pub mod transforms;

@@ -87,8 +87,9 @@ changes! {
         }),
         |response| response.responses.iter()
             .map(|it| (configured(it.resource_type, &it.resource_name).0, it.error_code));
+    // The state of a table changes as a part of writing its records.
     IncrementalAlterConfigsRequest Update
-        |request, _| request.resources.iter().filter(|_| !request.validate_only).map(|it| {
+        |request, _| request.resources.iter().filter(|it| !request.validate_only && it.resource_type != thalweg_client::tables::RESOURCE_TYPE).map(|it| {
             let (key, resource) = configured(it.resource_type, &it.resource_name);
             let configs = it.configs.iter().map(|config| (&config.name, config.config_operation, &config.value));
             (key, with_configs(resource, configs))

@@ -3,8 +3,10 @@
 //! Versions: 0-1
 //! Behaviour: each resource succeeds or fails independently. List configs support APPEND and
 //! SUBTRACT. Log levels change on the node that receives the request, until it restarts.
+//! A request whose resources all have the type for tables sets the entries that describe them.
 //! Not done: loggers have the names of Thalweg's modules, not those of Kafka's classes.
 
+use thalweg_client::tables;
 use thalweg_metadata::controller::{
     AlterConfigs, ConfigChange, ConfigOp, ConfigUpdates, Refusal, ResourceUpdate,
 };
@@ -60,6 +62,18 @@ async fn serve(
         Vec::new()
     } else if local.iter().any(Option::is_some) && !cluster.is_controller() {
         forward(&request, &caller).await
+    } else if request
+        .resources
+        .iter()
+        .all(|it| it.resource_type == tables::RESOURCE_TYPE)
+    {
+        let altered = request
+            .resources
+            .iter()
+            .zip(super::tables::alter(&request, &caller).await);
+        altered
+            .map(|(resource, result)| response(resource, result))
+            .collect()
     } else {
         let command = AlterConfigs {
             resources: request.resources.iter().map(update).collect(),

@@ -12,3 +12,4 @@ pub(super) mod list_config_resources;
 mod loggers;
 pub(super) mod metadata;
 mod other_brokers;
+mod tables;
