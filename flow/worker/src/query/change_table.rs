@@ -1,29 +1,186 @@
 //! The current rows of a topic of Debezium's events.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flow_kafka::client::KeySigns;
+use flow_kafka::reconcile::KeySigns;
 use flow_kafka::table::ChangeReader;
-use flow_model::{Field, Need, Row};
+use flow_model::{Field, Need, Row, SourceType};
 use flow_plan::Column;
 use flow_query::{Rows, Scan, Table};
-use flow_runtime::catalog::records::Records;
+use flow_runtime::catalog::records::{Extent, Records};
 use flow_state::{Error, Result};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use thalweg_client::OffsetAt;
-use tokio::sync::mpsc;
+use thalweg_client::Fetched;
+use tokio::sync::{Mutex, mpsc};
 
-use super::job_table::{ORIGIN, panicked, stream_of_task};
+use super::job_table::{ORIGIN, can_continue, panicked, stream_of_task};
 use super::outdated::{check_lost_key, check_outdated_rows};
-use super::row_store::{LazyStore, Merge, RowSet};
+use super::row_store::{LazyStore, Merge, RowSet, RowStore};
 
-/// Each scan applies all events, but decodes only its own columns. So a value that no SQL type
-/// holds, or one that an event lacks, fails only the queries that use it.
+/// The copy that the queries of one topic share.
+pub(super) type SharedCopy = Arc<Mutex<Option<LocalCopy>>>;
+
+/// The timestamp, the partition and the offset of a `TRUNCATE`.
+type Truncation = (i64, i32, i64);
+
+/// The rows that the events so far have left.
+pub(super) struct LocalCopy {
+    table: flow_plan::Table,
+    /// The columns that have their values.
+    columns: BTreeSet<usize>,
+    rows: Arc<RowSet>,
+    reader: ChangeReader,
+    applied: Extent,
+    /// The partitions that have records.
+    used: Vec<i32>,
+    /// The last `TRUNCATE` among several partitions. The copy has only what follows it.
+    truncation: Option<Truncation>,
+    /// If this one is later, a second pass has to start there.
+    newest_truncation: Option<Truncation>,
+    signs: KeySigns,
+    /// The timestamp and the offset of the newest record with a key, and of the newest `TRUNCATE`.
+    keyed: Option<(i64, i64)>,
+    emptied: Option<(i64, i64)>,
+    has_keyless: bool,
+    /// The records whose rows are known to be current.
+    checked: Option<Extent>,
+}
+
+fn used_partitions(extent: &Extent) -> Vec<i32> {
+    extent
+        .ranges
+        .iter()
+        .filter(|it| !it.1.is_empty())
+        .map(|it| *it.0)
+        .collect()
+}
+
+impl LocalCopy {
+    fn new(
+        table: &flow_plan::Table,
+        columns: BTreeSet<usize>,
+        extent: &Extent,
+        truncation: Option<Truncation>,
+        store: &Arc<RowStore>,
+    ) -> Result<Self> {
+        let need = |(at, it): (usize, &Column)| {
+            if columns.contains(&at) || it.metadata.is_some() {
+                Need::All
+            } else {
+                Need::Nothing
+            }
+        };
+        let needs = Vec::from_iter(table.columns.iter().enumerate().map(need));
+        let ends = extent.ranges.iter().map(|(at, it)| (*at, it.end)).collect();
+        let mut applied = extent.clone();
+        for (index, range) in &mut applied.ranges {
+            range.end = truncation
+                .filter(|it| it.1 == *index)
+                .map_or(range.start, |it| it.2 + 1);
+        }
+        Ok(Self {
+            table: table.clone(),
+            columns,
+            rows: Arc::new(store.new_set()),
+            reader: ChangeReader::new(table, &needs)?,
+            applied,
+            used: used_partitions(extent),
+            truncation,
+            signs: KeySigns::new(extent.ranges.len(), &ends, false),
+            newest_truncation: None,
+            keyed: None,
+            emptied: truncation.map(|it| (it.0, it.2)),
+            has_keyless: false,
+            checked: None,
+        })
+    }
+
+    /// Applies the next records of a partition. Returns a `TRUNCATE` that concerns other partitions too.
+    fn apply(&mut self, chunk: &Fetched, store: &Arc<RowStore>) -> Result<Option<Truncation>> {
+        let (mut changes, index) = (self.reader.read(chunk)?, chunk.partition.partition);
+        chunk.for_each(|record| {
+            record.key.inspect(|key| self.signs.note(index, key));
+            self.keyed = self.keyed.max(
+                record
+                    .key
+                    .map(|_| (record.timestamp.0, record.offset.value())),
+            );
+            self.has_keyless |= record.key.is_none();
+            Ok::<_, Error>(())
+        })?;
+        self.emptied = self.emptied.max(changes.truncation);
+        let is_ordered = self.used.len() <= 1;
+        if changes.truncation.take_if(|_| is_ordered).is_some() {
+            self.rows = Arc::new(store.new_set());
+        }
+        if let Some((time, ..)) = self.truncation.filter(|it| it.1 != index) {
+            let time_of = |row: &Row| row.values.last().map(|it| it.as_timestamp().millis);
+            if changes.rows.iter().any(|it| time_of(it) == Some(time)) {
+                return Err(format!(
+                    "{} has a change with the timestamp of a TRUNCATE in another partition, so nothing tells which came first",
+                    chunk.partition
+                ).into());
+            }
+            changes.rows.retain(|it| time_of(it) > Some(time));
+        }
+        match &self.table.primary_key[..] {
+            [] => self.rows.apply(
+                changes.rows,
+                &Vec::from_iter(self.columns.clone()),
+                Merge::Count,
+            ),
+            key => self.rows.apply(
+                changes.rows,
+                key,
+                if is_ordered {
+                    Merge::Last
+                } else {
+                    Merge::Newest
+                },
+            ),
+        }?;
+        self.applied
+            .ranges
+            .entry(index)
+            .and_modify(|it| it.end = chunk.next_offset);
+        Ok(changes
+            .truncation
+            .map(|(time, offset)| (time, index, offset)))
+    }
+
+    /// Fails if the records do not tell which rows are current.
+    async fn check(&mut self, records: &Records) -> Result<()> {
+        let (topic, has_key) = (self.table.name.clone(), !self.table.primary_key.is_empty());
+        if self
+            .checked
+            .as_ref()
+            .is_some_and(|it| it.ranges == self.applied.ranges)
+        {
+            return Ok(());
+        } else if self.truncation.is_none() && self.reader.has_rows_of_former_key() {
+            return Err(format!(
+                "rows in topic '{topic}' lack a column of its table's key, which may have been renamed; start its \
+                 `postgres-source` or `mysql-source` with --reset, or capture the table into a new topic"
+            ).into());
+        } else if has_key && self.signs.are_doubtful() {
+            check_outdated_rows(records, &topic).await?;
+        } else if !has_key && self.has_keyless && self.keyed > self.emptied {
+            check_lost_key(records, &topic).await?;
+        }
+        self.checked = Some(self.applied.clone());
+        Ok(())
+    }
+}
+
+/// A topic of events as queries read it.
 pub(super) struct ChangeTable {
     /// The definition, with [`ORIGIN`] after its columns.
     table: flow_plan::Table,
     fields: Vec<Field>,
+    source_types: BTreeMap<String, String>,
+    copy: SharedCopy,
     records: Arc<Records>,
     store: Arc<LazyStore>,
 }
@@ -31,6 +188,8 @@ pub(super) struct ChangeTable {
 impl ChangeTable {
     pub(super) fn new(
         mut table: flow_plan::Table,
+        source_types: BTreeMap<String, String>,
+        copy: SharedCopy,
         records: Arc<Records>,
         store: Arc<LazyStore>,
     ) -> Self {
@@ -43,97 +202,96 @@ impl ChangeTable {
         Self {
             table,
             fields,
+            source_types,
+            copy,
             records,
             store,
         }
     }
 
-    async fn current_rows(&self, columns: &[usize]) -> Result<RowSet> {
-        let (key, store) = (&self.table.primary_key[..], self.store.get().await?);
-        let mut needs = vec![Need::Nothing; self.fields.len()];
-        columns
-            .iter()
-            .chain(key)
-            .for_each(|at| needs[*at] = Need::All);
-        needs.extend(ORIGIN.map(|_| Need::All));
-        let mut reader = ChangeReader::new(&self.table, &needs)?;
-
-        let mut extent = self
-            .records
-            .extent(&self.table.name, OffsetAt::Earliest)
-            .await?;
-        let is_ordered = extent.ranges.values().filter(|it| !it.is_empty()).count() <= 1;
-        let (identity, merge) = match key {
-            [] => (columns, Merge::Count),
-            _ if is_ordered => (key, Merge::Last),
-            _ => (key, Merge::Newest),
-        };
-        // The timestamp, the partition and the offset of the last TRUNCATE among several partitions.
-        // Once it is known, a second pass reads only what follows it.
-        let mut last = None;
-        let ends = extent.ranges.iter().map(|(at, it)| (*at, it.end)).collect();
-        let mut signs = KeySigns::new(extent.ranges.len(), &ends, false);
-        // The timestamp and the offset of the newest record with a key, and of the newest TRUNCATE.
-        let (mut keyed, mut emptied, mut has_keyless) = (None, None, false);
-        loop {
-            let (known, mut rows) = (last, store.new_set());
-            let mut chunks = self.records.read(extent.clone());
-            while let Some(chunk) = chunks.try_next().await? {
-                let (mut changes, index) = (reader.read(&chunk)?, chunk.partition.partition);
-                chunk.for_each(|record| {
-                    record.key.inspect(|key| signs.note(index, key));
-                    keyed = keyed.max(
-                        record
-                            .key
-                            .map(|_| (record.timestamp.0, record.offset.value())),
-                    );
-                    has_keyless |= record.key.is_none();
-                    Ok::<_, Error>(())
-                })?;
-                emptied = emptied.max(changes.truncation);
-                match changes.truncation {
-                    Some(_) if is_ordered => rows = store.new_set(),
-                    found => last = last.max(found.map(|(time, offset)| (time, index, offset))),
-                }
-                if let Some((time, ..)) = known.filter(|it| it.1 != index) {
-                    let time_of = |row: &Row| row.values.last().map(|it| it.as_timestamp().millis);
-                    if changes.rows.iter().any(|it| time_of(it) == Some(time)) {
-                        return Err(format!(
-                            "{} has a change with the timestamp of a TRUNCATE in another partition, so nothing tells which came first",
-                            chunk.partition
-                        ).into());
-                    }
-                    changes.rows.retain(|it| time_of(it) > Some(time));
-                }
-                rows.apply(changes.rows, identity, merge)?;
-            }
-            let Some((_, partition, offset)) = last.filter(|_| known.is_none()) else {
-                if is_ordered && reader.has_rows_of_former_key() {
-                    return Err(format!(
-                        "rows in topic '{}' lack a column of its table's key, which may have been renamed; start its \
-                         `postgres-source` or `mysql-source` with --reset, or capture the table into a new topic",
-                        self.table.name
-                    ).into());
-                } else if signs.are_doubtful() && !key.is_empty() {
-                    check_outdated_rows(&self.records, &self.table.name).await?;
-                } else if key.is_empty() && has_keyless && keyed > emptied {
-                    check_lost_key(&self.records, &self.table.name).await?;
-                }
-                return Ok(rows);
+    /// Brings the copy up to date, or makes one with these `columns`. Cancel safe.
+    async fn catch_up(
+        &self,
+        slot: &mut Option<LocalCopy>,
+        columns: &BTreeSet<usize>,
+        extent: &Extent,
+    ) -> Result<()> {
+        let store = self.store.get().await?;
+        let new_copy =
+            |truncation| LocalCopy::new(&self.table, columns.clone(), extent, truncation, store);
+        'copy: loop {
+            let copy = match slot {
+                Some(copy) => copy,
+                None => slot.insert(new_copy(None)?),
             };
-            extent
-                .ranges
-                .entry(partition)
-                .and_modify(|it| it.start = offset + 1);
+            let (mut unread, has_rows) = (extent.clone(), copy.keyed.is_some() || copy.has_keyless);
+            for (index, range) in &mut unread.ranges {
+                range.start = copy.applied.ranges[index].end;
+            }
+            // These records are read once, so they would only push others out of the cache.
+            let mut chunks = Records::new(Arc::clone(&self.records.client), 0).reader(unread);
+            while let Some(chunk) = chunks.next().await? {
+                // Compaction has removed unread records, among which may be a tombstone.
+                if has_rows && chunks.has_met_holes {
+                    *copy = new_copy(None)?;
+                    continue 'copy;
+                }
+                let found = copy.apply(&chunk, store)?;
+                copy.newest_truncation = copy.newest_truncation.max(found);
+            }
+            if copy.newest_truncation <= copy.truncation {
+                return Ok(());
+            }
+            *copy = new_copy(copy.newest_truncation)?;
         }
     }
 
+    /// The copy has all columns if they can be decoded, and otherwise those of the scan. So a value that
+    /// no SQL type holds, or one that an event lacks, fails only the queries that use it.
+    async fn current_rows(&self, slot: &mut Option<LocalCopy>, scan: &Scan) -> Result<Arc<RowSet>> {
+        let (extent, key) = (
+            self.records.table_extent(&self.table.name).await?,
+            &self.table.primary_key,
+        );
+        let needed = BTreeSet::from_iter(scan.columns.iter().chain(key).copied());
+        // Without a key, the columns identify the rows, and older events may lack the unused ones.
+        let wanted = if key.is_empty() {
+            needed.clone()
+        } else {
+            (0..self.fields.len()).collect()
+        };
+        slot.take_if(|it| {
+            let is_same_table = it.table.columns == self.table.columns
+                && it.table.primary_key == *key
+                && it.table.options.iter().eq(self.table.options.iter());
+            let is_same_topic = can_continue(&it.applied, &extent)
+                && it.applied.ranges.len() == extent.ranges.len()
+                && it.used == used_partitions(&extent);
+            !(is_same_table
+                && is_same_topic
+                && needed.is_subset(&it.columns)
+                && it.columns.is_subset(&wanted))
+        });
+        let mut result = self.catch_up(slot, &wanted, &extent).await;
+        if matches!(result, Err(Error::Failed(_)))
+            && slot.take().is_some_and(|it| it.columns != needed)
+        {
+            result = self.catch_up(slot, &needed, &extent).await;
+        }
+        result.inspect_err(|_| *slot = None)?;
+        let copy = slot.as_mut().expect("it has caught up");
+        copy.check(&self.records).await?;
+        Ok(Arc::clone(&copy.rows))
+    }
+
     async fn send_rows(self: Arc<Self>, scan: Scan, sender: mpsc::Sender<Rows>) -> Result<()> {
+        let mut copy = Arc::clone(&self.copy).lock_owned().await;
         let rows = tokio::select! {
-            rows = self.current_rows(&scan.columns) => rows?,
+            rows = self.current_rows(&mut copy, &scan) => rows?,
             () = sender.closed() => return Ok(()),
         };
-        let send = move || rows.scan((), &[Vec::new()], |rows| sender.blocking_send(rows).is_ok());
+        let emit = move |rows| sender.blocking_send(rows).is_ok();
+        let send = move || rows.scan(copy, &scan, &self.table.primary_key, &self.fields, emit);
         tokio::task::spawn_blocking(send).await.map_err(panicked)?
     }
 }
@@ -145,6 +303,10 @@ impl Table for ChangeTable {
 
     fn primary_key(&self) -> &[usize] {
         &self.table.primary_key
+    }
+
+    fn source_type(&self, column: usize) -> Option<SourceType> {
+        SourceType::parse(self.source_types.get(&self.fields[column].name)?)
     }
 
     fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Rows>> {

@@ -1,9 +1,10 @@
 //! The committed rows of a job's sink table.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use flow_kafka::table::TableFormat;
-use flow_model::{Changelog, DataType, Field, Need, Value};
+use flow_model::{Changelog, DataType, Field, Need, SourceType};
 use flow_plan::Column;
 use flow_query::{Rows, Scan, Table};
 use flow_runtime::catalog::records::{Extent, Records};
@@ -16,7 +17,6 @@ use tokio::sync::{Mutex, mpsc};
 use super::outdated::check_outdated_rows;
 use super::row_store::{Merge, RowSet, RowStore};
 
-const LOOKUPS_MAX: usize = 100_000;
 /// The metadata that follows the columns of a stored upsert.
 pub(super) const ORIGIN: [(&str, DataType); 2] = [
     ("partition", DataType::Int),
@@ -40,17 +40,14 @@ enum Applied {
     UntilMovedKey,
 }
 
-impl LocalCopy {
-    /// Whether the topic still has the records that it reflects.
-    fn can_continue(&self, extent: &Extent) -> bool {
-        self.applied.topic_id == extent.topic_id
-            && self.applied.ranges.iter().all(|(index, applied)| {
-                extent
-                    .ranges
-                    .get(index)
-                    .is_some_and(|now| now.start == applied.start && now.end >= applied.end)
-            })
-    }
+/// Whether a topic still has the records that a copy reflects.
+pub(super) fn can_continue(applied: &Extent, now: &Extent) -> bool {
+    applied.topic_id == now.topic_id
+        && applied.ranges.iter().all(|(index, applied)| {
+            now.ranges
+                .get(index)
+                .is_some_and(|now| now.start == applied.start && now.end >= applied.end)
+        })
 }
 
 /// A job's sink table as queries read it.
@@ -60,6 +57,7 @@ pub(super) struct JobTable {
     pub(super) topic: String,
     format: TableFormat,
     fields: Vec<Field>,
+    source_types: BTreeMap<String, String>,
     primary_key: Vec<usize>,
     /// The columns by which a change finds its row.
     identity: Vec<usize>,
@@ -69,6 +67,7 @@ pub(super) struct JobTable {
 impl JobTable {
     pub(super) fn new(
         mut table: flow_plan::Table,
+        source_types: BTreeMap<String, String>,
         records: Arc<Records>,
         store: Arc<RowStore>,
     ) -> Result<Self> {
@@ -100,6 +99,7 @@ impl JobTable {
             topic: table.options.required("topic")?.trim().to_owned(),
             format,
             fields: fields.collect(),
+            source_types,
             primary_key: table.primary_key,
             identity,
             copy: Arc::default(),
@@ -139,9 +139,10 @@ impl JobTable {
             rows = self.catch_up(&mut copy) => rows?,
             () = sender.closed() => return Ok(()),
         };
-        let prefixes = self.key_prefixes(&scan);
         tokio::task::spawn_blocking(move || {
-            rows.scan(copy, &prefixes, |rows| sender.blocking_send(rows).is_ok())
+            rows.scan(copy, &scan, &self.primary_key, &self.fields, |rows| {
+                sender.blocking_send(rows).is_ok()
+            })
         })
         .await
         .map_err(panicked)?
@@ -149,8 +150,8 @@ impl JobTable {
 
     /// Applies what was committed since the last query. Cancel safe.
     async fn catch_up(&self, copy: &mut Option<LocalCopy>) -> Result<Arc<RowSet>> {
-        let extent = self.records.extent(&self.topic, OffsetAt::Earliest).await?;
-        copy.take_if(|copy| !copy.can_continue(&extent));
+        let extent = self.records.table_extent(&self.topic).await?;
+        copy.take_if(|copy| !can_continue(&copy.applied, &extent));
         let mut merge = match self.format.changelog() {
             Changelog::Upsert => Merge::Last,
             _ => Merge::Count,
@@ -212,26 +213,6 @@ impl JobTable {
         }
         Ok(Applied::All)
     }
-
-    /// The combinations of the values that a query lists for the leading columns of the primary
-    /// key.
-    fn key_prefixes(&self, scan: &Scan) -> Vec<Vec<Value>> {
-        let mut prefixes = vec![Vec::new()];
-        for values in self
-            .primary_key
-            .iter()
-            .map_while(|column| scan.values(*column))
-        {
-            if prefixes.len() * values.len() > LOOKUPS_MAX {
-                break;
-            }
-            prefixes = prefixes
-                .iter()
-                .flat_map(|prefix| values.chunks(1).map(move |value| [prefix, value].concat()))
-                .collect();
-        }
-        prefixes
-    }
 }
 
 /// Whether a key is not in the partition that it hashes to, as after partitions were added.
@@ -285,6 +266,10 @@ impl Table for JobTable {
 
     fn primary_key(&self) -> &[usize] {
         &self.primary_key
+    }
+
+    fn source_type(&self, column: usize) -> Option<SourceType> {
+        SourceType::parse(self.source_types.get(&self.fields[column].name)?)
     }
 
     fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Rows>> {

@@ -6,15 +6,19 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use flow_model::{Row, Value, codec};
-use flow_query::Rows;
+use flow_model::{Field, Row, Value, codec};
+use flow_query::{Rows, Scan, Top};
 use flow_state::Result;
 use flow_state::directory::Directory;
-use rocksdb::{BlockBasedOptions, Cache, DB, DBCompressionType, Options, WriteBatch};
+use rocksdb::{BlockBasedOptions, Cache, DB, DBCompressionType, Options, ReadOptions, WriteBatch};
 use tokio::sync::OnceCell;
+
+use super::key_ranges::{self, KeyRange};
 
 const CHUNK_ROWS: usize = 2048;
 const CHUNK_BYTES: usize = 1 << 20;
+/// A filter is applied to this many rows at once.
+const TESTED_ROWS: usize = 64;
 const OPEN_FILES_MAX: i32 = 128;
 
 /// A store that is created at its first use.
@@ -159,24 +163,41 @@ impl RowSet {
         Ok(self.store.db.write_without_wal(batch)?)
     }
 
-    /// Emits the rows whose keys start with one of `prefixes`, until `emit` returns false. Later
-    /// changes are not seen, so `guard` is released before the first row.
+    /// Emits the rows that a scan can need, until `emit` returns false. Their identities start with
+    /// `key`. Later changes are not seen, so `guard` is released before the first row.
     pub(super) fn scan<G>(
         &self,
         guard: G,
-        prefixes: &[Vec<Value>],
+        scan: &Scan,
+        key: &[usize],
+        fields: &[Field],
         emit: impl Fn(Rows) -> bool,
     ) -> Result<()> {
-        let mut cursor = self.store.db.raw_iterator();
+        let (mut options, id) = (ReadOptions::default(), self.id.to_be_bytes());
+        options.set_iterate_range(id.to_vec()..(self.id + 1).to_be_bytes().to_vec());
+        let mut cursor = self.store.db.raw_iterator_opt(options);
         drop(guard);
-        let mut prefixes: Vec<_> = prefixes.iter().map(|values| self.key(values)).collect();
-        prefixes.sort();
-        prefixes.dedup_by(|later, earlier| later.starts_with(earlier));
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        for prefix in prefixes {
-            cursor.seek(&prefix);
-            while let Some((_, value)) = cursor.item().filter(|(key, _)| key.starts_with(&prefix)) {
+        for KeyRange { keys, top } in key_ranges::of(scan, key, fields) {
+            let [start, end] = [keys.start, keys.end].map(|it| [&id[..], &it].concat());
+            let is_descending = top.is_some_and(|it| it.is_descending);
+            match is_descending {
+                true => cursor.seek_for_prev(&end),
+                false => cursor.seek(&start),
+            }
+            let mut first = top.map(FirstRows::new);
+            while let Some((_, value)) = cursor
+                .item()
+                .filter(|it| (&start[..]..&end[..]).contains(&it.0))
+            {
                 let (count, row) = decode(value)?;
+                if count > 0
+                    && first
+                        .as_mut()
+                        .is_some_and(|it| it.ends_before(&row, scan, fields))
+                {
+                    break;
+                }
                 for row in std::iter::repeat_n(row, count.max(0) as usize) {
                     rows.push(row);
                     bytes += value.len();
@@ -187,12 +208,51 @@ impl RowSet {
                         }
                     }
                 }
-                cursor.next();
+                match is_descending {
+                    true => cursor.prev(),
+                    false => cursor.next(),
+                }
             }
             cursor.status()?;
         }
         emit(rows);
         Ok(())
+    }
+}
+
+/// Counts the rows of a range that pass a query's filter, until it has those of its `LIMIT`.
+struct FirstRows {
+    /// Its count is that of the rows that are still missing.
+    top: Top,
+    untested: Rows,
+    last: Option<Value>,
+}
+
+impl FirstRows {
+    fn new(top: Top) -> Self {
+        Self {
+            top,
+            untested: Vec::new(),
+            last: None,
+        }
+    }
+
+    /// Whether the earlier rows are enough, and this one does not tie with them.
+    fn ends_before(&mut self, row: &[Value], scan: &Scan, fields: &[Field]) -> bool {
+        let value = &row[self.top.column];
+        if self.top.count == 0 {
+            return self.last.as_ref() != Some(value);
+        }
+        self.last = Some(value.clone());
+        let passed = scan.filter.as_ref().map_or(1, |filter| {
+            self.untested.push(row.to_vec());
+            match self.untested.len() {
+                TESTED_ROWS => filter.apply(fields, &mut std::mem::take(&mut self.untested)),
+                _ => 0,
+            }
+        });
+        self.top.count = self.top.count.saturating_sub(passed);
+        false
     }
 }
 
@@ -202,5 +262,69 @@ impl Drop for RowSet {
         batch.delete_range(self.id.to_be_bytes(), (self.id + 1).to_be_bytes());
         // Ids are not used again, so a failure only costs disk space.
         let _ = self.store.db.write_without_wal(batch);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use flow_model::DataType;
+    use flow_query::Predicate::{All, Any, AtLeast, AtMost, OneOf};
+
+    use super::*;
+
+    #[test]
+    fn a_scan_reads_only_the_keys_that_it_can_need() {
+        let (set, int) = (RowStore::create(1 << 20).unwrap().new_set(), Value::Int);
+        let firsts = (-300..300).map(int).chain([Value::Null]);
+        let rows = firsts.flat_map(|a| ["a", "ab"].map(|b| Row::insert(vec![a.clone(), b.into()])));
+        set.apply(rows.collect(), &[0, 1], Merge::Last).unwrap();
+        let fields = [DataType::Int, DataType::String].map(|it| Field::new("", it));
+        let top = |column, is_descending| {
+            Some(Top {
+                column,
+                is_descending,
+                count: 1,
+            })
+        };
+        let between = |from, to| All(vec![AtLeast(0, int(from)), AtMost(0, int(to))]);
+        for (predicate, top, expected) in [
+            (between(-1, 0), None, "-1a -1ab 0a 0ab"),
+            (between(255, 256), None, "255a 255ab 256a 256ab"),
+            (between(2, 1), None, ""),
+            (
+                Any(vec![between(1, 2), OneOf(0, vec![int(2), int(1)])]),
+                None,
+                "1a 1ab 2a 2ab",
+            ),
+            (
+                All(vec![OneOf(0, vec![int(7), int(5)]), AtMost(1, "a".into())]),
+                None,
+                "5a 7a",
+            ),
+            (All(vec![]), top(0, false), "a ab -300a -300ab"),
+            (between(0, 255), top(0, true), "255ab 255a"),
+            (AtLeast(0, int(0)), top(0, true), "299ab 299a"),
+            (between(3, 3), top(1, true), "3ab"),
+            (between(3, 4), top(1, true), "3a 3ab 4a 4ab"),
+        ] {
+            let scan = Scan {
+                columns: vec![0, 1],
+                predicate,
+                filter: None,
+                top,
+                conditions: Vec::new(),
+            };
+            let found = std::cell::RefCell::new(Vec::new());
+            let text = |row: &Vec<Value>| match row[0] {
+                Value::Int(first) => format!("{first}{}", row[1].as_str()),
+                _ => row[1].as_str().to_owned(),
+            };
+            let emit = |rows: Rows| {
+                found.borrow_mut().extend(rows.iter().map(text));
+                true
+            };
+            set.scan((), &scan, &[0, 1], &fields, emit).unwrap();
+            assert_eq!(found.take().join(" "), expected, "{scan:?}");
+        }
     }
 }

@@ -21,7 +21,7 @@ use futures::{StreamExt, TryFutureExt};
 use thalweg_client::Fetched;
 use thalweg_model::batch::Record;
 
-use super::change_table::ChangeTable;
+use super::change_table::{ChangeTable, SharedCopy};
 use super::job_table::with_way_around;
 use super::row_store::LazyStore;
 use scan::TopicScan;
@@ -30,12 +30,18 @@ use scan::TopicScan;
 const SAMPLE_RECORDS: usize = 1000;
 const ADVICE: &str = "or repeat the query in this session, which now infers one";
 
+/// What queries keep of a topic.
+#[derive(Default)]
+pub(super) struct Learned {
+    sample: Mutex<Sample>,
+    rows: SharedCopy,
+}
+
 /// A topic as queries read it.
 pub(super) struct TopicTable {
     pub(super) records: Arc<Records>,
     pub(super) topic: String,
-    /// What queries have learned about the topic.
-    sample: Arc<Mutex<Sample>>,
+    learned: Arc<Learned>,
     format: TableFormat,
     fields: Vec<Field>,
     ambiguity: Option<String>,
@@ -51,13 +57,13 @@ impl TopicTable {
         records: Arc<Records>,
         cluster: &ClusterConfig,
         topic: &str,
-        sample: Arc<Mutex<Sample>>,
+        learned: Arc<Learned>,
         rights: Option<&Rights>,
         store: &Arc<LazyStore>,
     ) -> Result<Self> {
-        Sample::update(&sample, &records, topic, SAMPLE_RECORDS).await?;
+        Sample::update(&learned.sample, &records, topic, SAMPLE_RECORDS).await?;
         let schemas = rights.map(Rights::schemas);
-        let infer = || TopicDefinition::infer(topic, &sample, cluster, schemas.as_ref());
+        let infer = || TopicDefinition::infer(topic, &learned.sample, cluster, schemas.as_ref());
         let definition = tokio::task::block_in_place(infer)?;
         let bind = |table: &flow_plan::Table| {
             registry::with_own_registry(table, cluster, schemas.as_ref())
@@ -66,7 +72,7 @@ impl TopicTable {
             Ok(Self {
                 records: Arc::clone(&records),
                 topic: topic.to_owned(),
-                sample: Arc::clone(&sample),
+                learned: Arc::clone(&learned),
                 format: TableFormat::parse(&table)?,
                 fields: table.columns.iter().map(Column::field).collect(),
                 ambiguity: None,
@@ -81,6 +87,8 @@ impl TopicTable {
             }
             Some(table) => Some(Arc::new(ChangeTable::new(
                 table,
+                definition.source_types,
+                Arc::clone(&learned.rows),
                 Arc::clone(&records),
                 Arc::clone(store),
             ))),
@@ -145,7 +153,7 @@ impl TopicTable {
 
     /// Whether a column has another type once the sample includes these records.
     fn widens(&self, chunk: &Fetched) -> bool {
-        let mut sample = lock(&self.sample);
+        let mut sample = lock(&self.learned.sample);
         if self.sampled_width == 0 || sample.learn(chunk).is_err() {
             return false;
         }
