@@ -34,6 +34,11 @@ pub(crate) fn parse(text: &str, data_type: &DataType, separator: u8) -> Option<V
     })
 }
 
+/// Parses an infinite date or timestamp of PostgreSQL.
+pub(crate) fn infinite(text: &str, data_type: &DataType) -> Option<Value> {
+    flow_model::infinity::to_value(flow_model::infinity::parse(text)?, data_type)
+}
+
 /// The spellings of PostgreSQL. Flink reads everything but `true` as false.
 fn boolean(text: &str) -> Option<bool> {
     let is_among = |words: [&str; 6]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
@@ -95,7 +100,9 @@ pub(crate) fn write(
         (Value::Decimal(digits), _) => decimal::write(out, (*digits, data_type.scale()), notation),
         (Value::Timestamp(value), _) => {
             time::write_timestamp(out, *value, separator, Fraction::AtLeast(0));
-            if matches!(data_type, DataType::TimestampLtz(_)) {
+            if matches!(data_type, DataType::TimestampLtz(_))
+                && flow_model::infinity::name(value.days()).is_none()
+            {
                 out.push(b'Z');
             }
         }

@@ -52,5 +52,7 @@ fn element(text: &str, data_type: &DataType) -> Result<Value, RecordError> {
         DataType::TimestampLtz(_) => scalar::parse(&text.replace("+00", "Z"), data_type, b' '),
         _ => scalar::parse(text, data_type, b' '),
     };
-    value.ok_or_else(|| scalar::invalid(text, data_type, b' '))
+    value
+        .or_else(|| scalar::infinite(text, data_type))
+        .ok_or_else(|| scalar::invalid(text, data_type, b' '))
 }

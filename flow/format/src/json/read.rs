@@ -434,6 +434,12 @@ impl Pass<'_> {
 
     #[cold]
     fn refused_scalar(&mut self, text: &str, data_type: &DataType) -> Option<Value> {
+        // A table that asks for leniency gets Flink's NULL.
+        if let Some(value) =
+            scalar::infinite(text, data_type).filter(|_| !self.settings.ignore_errors)
+        {
+            return Some(value);
+        }
         let error = scalar::invalid(text, data_type, self.settings.separator());
         if !self.settings.reads_postgres_text {
             return self.bad_field(error);
