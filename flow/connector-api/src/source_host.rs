@@ -29,11 +29,37 @@ pub trait Host {
         Ok(())
     }
 
+    /// Stores the definition of the one table in a topic, or that it has no such table. Returns
+    /// whether the brokers have taken it.
+    #[doc(hidden)]
+    async fn describe(&self, _topic: &str, _table: Option<CapturedTable>) -> bool {
+        true
+    }
+
     /// Whether the compaction that [`Self::keep`] has set up may have removed records of a topic.
     #[doc(hidden)]
     async fn has_compacted(&self, _topic: &str) -> Result<bool> {
         Ok(false)
     }
+}
+
+/// The header with [`CapturedTable::source_types`], where the brokers store no definitions.
+#[doc(hidden)]
+pub const SOURCE_TYPES_HEADER: &str = "thalweg.source-types";
+
+/// A table as its database defines it.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub struct CapturedTable {
+    /// Its qualified name.
+    pub name: String,
+    /// The header `thalweg.types` of its records.
+    pub types: String,
+    /// The names of the columns of its key.
+    pub key: Vec<String>,
+    /// The database's type of each column that records have as text, but that compares differently.
+    pub source_types: std::collections::BTreeMap<String, String>,
 }
 
 /// The records that the readers of a captured topic need, from fewer to more.

@@ -9,11 +9,13 @@ use flow_state::cluster::ClusterConfig;
 use flow_state::names::tables_topic;
 use flow_state::{Result, to_json};
 use serde::{Deserialize, Serialize};
+use thalweg_client::tables::DEFINITION;
 use thalweg_client::{Client, NewTopic, Producer, Retry, Topic, TopicPartition, check_text};
 use thalweg_model::ErrorCode;
 use thalweg_wire::messages::CreateTopicsRequest;
 use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
+use super::stored::{Definition, entry};
 use crate::state::compacted::{self, CompactedMap};
 use crate::state::tables::PublishedTable;
 
@@ -150,9 +152,22 @@ impl CreatedTopic {
         self.watermark = watermark;
     }
 
-    /// Writes the record.
+    /// Writes the record, and stores its definition with the topic.
     pub async fn store(&self, client: &Arc<Client>) -> Result<()> {
-        write(client, &self.name, Some(&to_json(self))).await
+        write(client, &self.name, Some(&to_json(self))).await?;
+        if self.table.is_some() {
+            let definition = Definition {
+                name: self.name.clone(),
+                table: self.table.clone(),
+                watermark: self.watermark.clone(),
+                ..Definition::default()
+            };
+            let entries = [entry(DEFINITION, Some(&definition))].into();
+            client
+                .set_table_entries(&[(self.name.clone(), entries)].into())
+                .await?;
+        }
+        Ok(())
     }
 
     /// Deletes the subjects, the topic and the record. In this order, a deletion that was

@@ -1,10 +1,12 @@
 //! The tables of a cluster as they are now, for the planner.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use flow_connector_api::table::wait;
 use flow_kafka::table::registry;
-use flow_model::Options;
+use flow_model::{Options, SOURCE_TYPE};
+use flow_plan::Table;
 use flow_sql::{Access, Catalog, TYPED_SCHEMA};
 use flow_state::Result;
 use flow_state::cluster::ClusterConfig;
@@ -14,12 +16,41 @@ use tokio::sync::OnceCell;
 use super::iceberg::{Delegate, iceberg_declaration};
 use super::records::Records;
 use super::sample::Sample;
-use super::topic::{DELAY_SECONDS, TopicDefinition};
-use super::{JobTableEntry, Rights, TOPICS_SCHEMA, is_internal, list};
+use super::topic::{DELAY_SECONDS, TIMESTAMP, TopicDefinition};
+use super::{JobTableEntry, Rights, TOPICS_SCHEMA, is_internal, lock, readable};
 
-/// The number of records that are sampled at each end of a topic. A job cannot widen a type later,
-/// so it looks at more than a query does.
+/// The number of records that are sampled at each end of a topic. A wider type costs a job a
+/// replay, so it looks at more than a query does.
 const SAMPLE_RECORDS: usize = 50_000;
+/// The same number for a job that only looks for changes of its inputs.
+const RESAMPLED_RECORDS: usize = 1000;
+
+/// A table as it is now.
+pub(crate) struct Current {
+    pub(crate) table: Table,
+    pub(crate) source_types: BTreeMap<String, String>,
+    /// The `WATERMARK FOR` clause, unless each record is a row and has its timestamp as the event time.
+    pub(crate) watermark: Option<String>,
+    /// Whether its writer has named its types. Otherwise they are inferred from records or schemas.
+    pub(crate) is_declared: bool,
+}
+
+impl Current {
+    pub(crate) fn declaration(&self) -> String {
+        let mut table = self.table.clone();
+        for column in &self.table.columns {
+            if let Some(text) = self.source_types.get(&column.name) {
+                table
+                    .options
+                    .set(format!("{SOURCE_TYPE}{}", column.name), text);
+            }
+        }
+        match table.options.get(flow_sql::ROW_PER_RECORD) {
+            Some(_) => flow_sql::declaration(&table, Some((TIMESTAMP, DELAY_SECONDS))),
+            None => flow_sql::declaration_with(&table, self.watermark.clone()),
+        }
+    }
+}
 
 /// Connects at its first use.
 pub struct LiveCatalog {
@@ -80,10 +111,17 @@ impl LiveCatalog {
         self.client.get_or_try_init(connect).await
     }
 
-    fn find(&self, schema: Option<&str>, name: &str, access: Access) -> Result<Option<String>> {
+    /// Looks up a table. A job that already reads it passes its `error`, which may be empty.
+    pub(crate) fn find(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+        access: Access,
+        error: Option<&str>,
+    ) -> Result<Option<Current>> {
         let unreachable = |cause| format!("{}: {cause}", Self::UNREACHABLE);
         let client = wait(self.client()).map_err(unreachable)?;
-        let (topics, mut tables) = wait(list(client)).map_err(unreachable)?;
+        let (topics, mut tables) = wait(readable(client)).map_err(unreachable)?;
         let rights = self.rights.as_deref();
         let is_job = |schema| tables.iter().any(|it| it.job == schema && it.name == name);
         let schema = schema.filter(|it| *it != flow_sql::DEFAULT_SCHEMA || is_job(*it));
@@ -112,12 +150,12 @@ impl LiveCatalog {
             {
                 Err(format!("it holds the results of job '{}'", owned.job).into())
             }
-            _ if is_topic => self.topic(client, (schema, name), access),
+            _ if is_topic => self.topic(client, (schema, name), access, error),
             _ => Ok(None),
         }
     }
 
-    fn job_table(&self, entry: &JobTableEntry, access: Access) -> Result<String> {
+    fn job_table(&self, entry: &JobTableEntry, access: Access) -> Result<Current> {
         let topic = entry.published.topic().unwrap_or_default();
         if is_internal(topic) && !flow_dataflow::is_state_topic(topic) {
             return Err(format!("topic '{topic}' is internal").into());
@@ -132,7 +170,12 @@ impl LiveCatalog {
                 .options
                 .set("scan.watermark.idle-timeout", format!("{DELAY_SECONDS} s"));
         }
-        Ok(flow_sql::declaration_with(&table, entry.watermark.clone()))
+        Ok(Current {
+            table,
+            source_types: entry.published.source_types.clone(),
+            watermark: entry.watermark.clone(),
+            is_declared: true,
+        })
     }
 
     fn topic(
@@ -140,9 +183,17 @@ impl LiveCatalog {
         client: &Arc<Client>,
         (schema, name): (Option<&str>, &str),
         access: Access,
-    ) -> Result<Option<String>> {
+        error: Option<&str>,
+    ) -> Result<Option<Current>> {
         let (records, sample) = (Records::new(Arc::clone(client), 0), Mutex::default());
-        wait(Sample::update(&sample, &records, name, SAMPLE_RECORDS))?;
+        let count = error.map_or(SAMPLE_RECORDS, |_| RESAMPLED_RECORDS);
+        wait(Sample::update(&sample, &records, name, count))?;
+        wait(Sample::add_failed(
+            &sample,
+            &records,
+            error.unwrap_or_default(),
+            count,
+        ))?;
         let schemas = self.rights.as_deref().map(Rights::schemas);
         let infer = || TopicDefinition::infer(name, &sample, &self.cluster, schemas.as_ref());
         let definition = tokio::task::block_in_place(infer)?;
@@ -151,20 +202,36 @@ impl LiveCatalog {
         }
         match definition.unwritable.filter(|_| access == Access::Write) {
             Some(why) => Err(format!("declare a table to insert into this topic: {why}").into()),
-            None if schema == Some(TYPED_SCHEMA) => Ok(definition.typed_declaration()),
-            None => Ok(Some(definition.declaration())),
+            None if schema == Some(TYPED_SCHEMA) => Ok(definition.typed.map(|table| Current {
+                table,
+                source_types: definition.source_types,
+                watermark: None,
+                is_declared: lock(&sample).newest.is_captured(),
+            })),
+            None => Ok(Some(Current {
+                table: definition.table,
+                source_types: BTreeMap::new(),
+                watermark: None,
+                is_declared: false,
+            })),
         }
     }
 }
 
 impl Catalog for LiveCatalog {
+    fn has_exact_rules(&self) -> bool {
+        true
+    }
+
     fn table(
         &self,
         schema: Option<&str>,
         name: &str,
         access: Access,
     ) -> Result<Option<String>, String> {
-        let found = self.find(schema, name, access);
+        let found = self
+            .find(schema, name, access, None)
+            .map(|it| it.as_ref().map(Current::declaration));
         found.map_err(|cause| format!("table `{name}`: {cause}"))
     }
 

@@ -5,23 +5,30 @@ pub mod created;
 mod iceberg;
 mod json_shape;
 mod live;
+mod outputs;
 mod pinned;
 pub mod records;
 pub mod sample;
+#[doc(hidden)]
+pub mod stored;
 pub mod topic;
 mod typed;
+#[doc(hidden)]
+pub mod upkeep;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use flow_kafka::table::registry::OTHER_SUBJECTS;
-use flow_state::names::{belongs_to_workers, job_name, tables_topic, topic_name};
+use flow_state::names::{belongs_to_workers, job_name, tables_topic};
 use flow_state::{Error, Result};
 use futures::{StreamExt, TryStreamExt, stream};
 use thalweg_client::Client;
 
 pub use iceberg::iceberg_declaration;
+pub(crate) use live::Current;
 pub use live::LiveCatalog;
+pub(crate) use outputs::Outputs;
 pub(crate) use pinned::PinnedCatalog;
 
 use crate::state::changelog;
@@ -48,9 +55,7 @@ impl Rights {
     /// Whether the user may read a job's table.
     pub fn allow(&self, table: &JobTableEntry) -> bool {
         let topic = table.published.topic();
-        // The definition of a table that owns its topic says no more than the records do.
-        (table.published.owns_topic() || self.topics.contains(&topic_name(&table.job)))
-            && topic.is_some_and(|topic| self.topics.contains(topic))
+        topic.is_some_and(|topic| self.topics.contains(topic))
     }
 
     /// The topics whose schemas may be used.
@@ -75,14 +80,72 @@ pub struct JobTableEntry {
     watermark: Option<String>,
 }
 
-/// The names of the topics that are tables, and the tables of jobs.
+/// The names of the topics that are tables, and the tables of this pool's jobs.
 pub async fn list(client: &Arc<Client>) -> Result<(Vec<String>, Vec<JobTableEntry>)> {
+    list_except(client, &BTreeSet::new()).await
+}
+
+/// As [`list`], with the tables that are defined with their topics. Those need no right on a job's
+/// state, and include the tables of other pools and of deleted jobs.
+#[doc(hidden)]
+pub async fn readable(client: &Arc<Client>) -> Result<(Vec<String>, Vec<JobTableEntry>)> {
+    let all = stored::read(client, None).await?.into_iter();
+    let all = Vec::from_iter(all.filter_map(|(topic, it)| Some((topic, it.definition?))));
+    let sole_writer = |topic: &String, it: &stored::Definition| {
+        let is_whole = it.is_only_output && !it.is_retired && it.name == *topic;
+        Some(
+            it.writer
+                .as_ref()
+                .filter(|writer| is_whole && writer.is_local())?
+                .job
+                .clone(),
+        )
+    };
+    let described = all
+        .iter()
+        .filter_map(|(topic, it)| sole_writer(topic, it))
+        .collect();
+    let (topics, mut tables) = list_except(client, &described).await?;
+
+    let (names, existing) = (
+        BTreeSet::from_iter(tables.iter().map(|it| it.name.clone())),
+        BTreeSet::from_iter(&topics),
+    );
+    for (topic, definition) in all.into_iter().filter(|it| existing.contains(&it.0)) {
+        let name = &definition.name;
+        // The producer of one topic must not be able to hide another table.
+        let may_have_name = match names.contains(name) {
+            true => {
+                sole_writer(&topic, &definition).is_some()
+                    && !tables.iter().any(|it| it.is_standalone && it.name == *name)
+            }
+            false => *name == topic || !(definition.is_retired || existing.contains(name)),
+        };
+        if let Some(published) = definition.table.filter(|_| may_have_name) {
+            tables.push(JobTableEntry {
+                is_standalone: definition.writer.is_none(),
+                job: definition
+                    .writer
+                    .map_or_else(|| flow_sql::DEFAULT_SCHEMA.to_owned(), |it| it.job),
+                name: definition.name,
+                published,
+                watermark: definition.watermark,
+            });
+        }
+    }
+    Ok((topics, tables))
+}
+
+async fn list_except(
+    client: &Arc<Client>,
+    skipped_jobs: &BTreeSet<String>,
+) -> Result<(Vec<String>, Vec<JobTableEntry>)> {
     let (mut topics, mut ids, mut jobs) = (Vec::new(), BTreeSet::new(), Vec::new());
     let mut standalone = Vec::new();
     for topic in client.metadata(None, false).await?.topics {
         let name = topic.name.map(String::from).unwrap_or_default();
         if let Some(job) = job_name(&name) {
-            jobs.push(tables_of(client, job.to_owned()));
+            jobs.extend((!skipped_jobs.contains(job)).then(|| tables_of(client, job.to_owned())));
         } else if name == tables_topic() {
             standalone = standalone_tables(client).await?;
         } else if !topic.is_internal && !is_internal(&name) {

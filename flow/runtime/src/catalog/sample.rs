@@ -10,11 +10,12 @@ use flow_kafka::table::CHANGES_HEADER;
 use flow_model::Field;
 use flow_state::{Error, Result, clock};
 use futures::TryStreamExt;
-use thalweg_client::{Fetched, OffsetAt};
+use thalweg_client::{Fetched, OffsetAt, TopicPartition};
 
 use super::json_shape::{JsonShape, as_columns};
 use super::lock;
 use super::records::{Extent, Records};
+use super::stored;
 use super::typed::Newest;
 
 const PARTITIONS_MAX: usize = 8;
@@ -138,7 +139,39 @@ impl Sample {
         {
             lock(sample).learn(&chunk)?;
         }
-        lock(sample).extent = Some(extent);
+        let described = stored::captured(&records.client, topic).await?;
+        let mut sample = lock(sample);
+        (sample.extent, sample.newest.described) = (Some(extent), described);
+        Ok(())
+    }
+
+    /// Adds `count` records from the place of this topic that the error of a job names.
+    pub(super) async fn add_failed(
+        sample: &Mutex<Self>,
+        records: &Arc<Records>,
+        error: &str,
+        count: usize,
+    ) -> Result<()> {
+        let Some(mut extent) = lock(sample).extent.clone() else {
+            return Ok(());
+        };
+        for (index, range) in &mut extent.ranges {
+            let place = format!(
+                "{} offset ",
+                TopicPartition::new(Arc::clone(&extent.topic), *index)
+            );
+            let digits = error
+                .split_once(&place)
+                .and_then(|it| it.1.split(|c: char| !c.is_ascii_digit()).next());
+            range.start = range
+                .start
+                .max(digits.and_then(|it| it.parse().ok()).unwrap_or(range.end));
+            range.end = range.end.min(range.start.saturating_add(count as i64));
+        }
+        let mut chunks = records.read(extent);
+        while let Some(chunk) = chunks.try_next().await? {
+            lock(sample).learn(&chunk)?;
+        }
         Ok(())
     }
 
@@ -168,7 +201,13 @@ impl Sample {
 
     /// Returns the fields of the values that are JSON objects.
     pub fn json_fields(&self) -> Vec<Field> {
-        as_columns(self.shape.fields())
+        match self.shape.fields() {
+            // By these, the planner knows that the name of an empty captured topic can mean its rows.
+            none if none.is_empty() && self.newest.described.is_some() => ["before", "after", "op"]
+                .map(|it| Field::new(it, flow_model::DataType::String))
+                .into(),
+            fields => as_columns(fields),
+        }
     }
 }
 

@@ -37,6 +37,9 @@ pub struct TopicDefinition {
     pub table: Table,
     /// The table of the rows inside the records, if those are Debezium's or Kafka Connect's.
     pub typed: Option<Table>,
+    /// The database's type of each text column of `typed` that does not compare as text.
+    #[doc(hidden)]
+    pub source_types: BTreeMap<String, String>,
     /// The number of its first columns that come from the value.
     pub value_width: usize,
     /// Whether those were inferred from JSON, and not from a schema.
@@ -155,32 +158,22 @@ impl TopicDefinition {
             position: Position::default(),
         };
         let typed = lock(sample).newest.typed_table(&table);
-        Ok(Self { table, typed,
+        let source_types = lock(sample).newest.source_types();
+        let ambiguity = lock(sample).has_changes.then(|| {
+            format!(
+                "topic '{topic}' holds the changes of a table, but the brokers do not have its definition; without that, you need \
+                 its job's pool and READ on that job's changelog. topics.\"{topic}\" has a row for each change"
+            )
+        });
+        Ok(Self {
+            table,
+            typed,
+            source_types,
             value_width,
             is_sampled: value.is_none(),
-            ambiguity: lock(sample).has_changes.then(|| {
-                format!(
-                    "topic '{topic}' holds the changes of a table, but its job was deleted, or you may not read that job's changelog or topic '{}'; \
-                     topics.\"{topic}\" has a row for each change",
-                    flow_state::names::tables_topic()
-                )
-            }),
+            ambiguity,
             unwritable,
         })
-    }
-
-    /// Returns the declaration of [`Self::typed`]. Current rows have no event time.
-    pub(super) fn typed_declaration(&self) -> Option<String> {
-        let table = self.typed.as_ref()?;
-        let watermark = table
-            .options
-            .get(ROW_PER_RECORD)
-            .map(|_| (TIMESTAMP, DELAY_SECONDS));
-        Some(flow_sql::declaration(table, watermark))
-    }
-
-    pub(super) fn declaration(&self) -> String {
-        flow_sql::declaration(&self.table, Some((TIMESTAMP, DELAY_SECONDS)))
     }
 }
 

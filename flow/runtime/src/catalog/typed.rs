@@ -1,6 +1,9 @@
 //! The table of the rows inside a topic's records: the current rows of Debezium's events, or the
 //! payloads of Kafka Connect.
 
+use std::collections::BTreeMap;
+
+use flow_connector_api::source_host::{CapturedTable, SOURCE_TYPES_HEADER};
 use flow_format::json::parse_record;
 use flow_format::wrapped::{TYPES_HEADER, fields_of_header, fields_of_schema};
 use flow_model::{DataType, Field, Options};
@@ -11,6 +14,11 @@ use thalweg_model::batch::Record;
 
 use super::json_shape::{JsonShape, as_columns};
 
+const JSON_EVENTS: [(&str, &str); 2] = [
+    ("format", "debezium-json"),
+    ("debezium-json.lossless", "true"),
+];
+
 /// The newest sampled record that has a row inside it. Its columns are those of today.
 #[derive(Clone, Default)]
 pub(super) struct Newest {
@@ -19,6 +27,9 @@ pub(super) struct Newest {
     key: Vec<u8>,
     value: Vec<u8>,
     types: Option<Vec<u8>>,
+    source_types: Vec<u8>,
+    /// The definition that is stored with the topic, and its time.
+    pub(super) described: Option<(CapturedTable, i64)>,
 }
 
 /// Returns the payload of Kafka Connect's wrapper, or else the value itself.
@@ -46,10 +57,14 @@ impl Newest {
             event if is_event(event) => event["after"].is_object(),
             row => row.is_object() && !std::ptr::eq(row, value),
         };
-        let types = record
-            .headers
-            .into_iter()
-            .find(|it| it.key == TYPES_HEADER.as_bytes());
+        let header = |name: &str| {
+            record
+                .headers
+                .into_iter()
+                .find(|it| it.key == name.as_bytes())?
+                .value
+        };
+        let types = header(TYPES_HEADER);
         // A deletion may have the former key of its row, so it counts only if nothing else does.
         let time = if has_row {
             record.timestamp.0
@@ -62,9 +77,37 @@ impl Newest {
                 place,
                 key: record.key.unwrap_or_default().to_vec(),
                 value: record.value.unwrap_or_default().to_vec(),
-                types: types.and_then(|it| Some(it.value?.to_vec())),
+                types: types.map(<[u8]>::to_vec),
+                source_types: header(SOURCE_TYPES_HEADER).unwrap_or_default().to_vec(),
+                described: self.described.take(),
             };
         }
+    }
+
+    /// Whether one of our sources has named the types, so that they do not depend on a sample.
+    pub(super) fn is_captured(&self) -> bool {
+        self.types.is_some() || (self.described.is_some() && self.value.is_empty())
+    }
+
+    pub(super) fn source_types(&self) -> BTreeMap<String, String> {
+        match &self.described {
+            Some((table, _)) => table.source_types.clone(),
+            None => serde_json::from_slice(&self.source_types).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the columns of the stored definition, unless the records have other or newer ones. A
+    /// source of release 0.5.0 does not update the definition.
+    fn described_fields(&self, of_record: &[Field]) -> Option<Vec<Field>> {
+        let (table, _) = self
+            .described
+            .as_ref()
+            .filter(|it| it.1 >= self.place.0 && self.is_captured())?;
+        let fields = fields_of_header(&parse_record(table.types.as_bytes()));
+        of_record
+            .iter()
+            .all(|old| fields.iter().any(|it| it.name == old.name))
+            .then_some(fields)
     }
 
     /// Derives the typed table from the table that has a row for each record.
@@ -80,6 +123,11 @@ impl Newest {
             return of_events(records, members(&outer, "after")?, &key, options);
         }
 
+        if let Some((table, _)) = self.described.as_ref().filter(|_| self.value.is_empty()) {
+            let key = Vec::from_iter(table.key.iter().map(|it| Field::new(it, DataType::Null)));
+            return of_events(records, self.described_fields(&[])?, &key, JSON_EVENTS);
+        }
+
         let [key, value] = [&self.key, &self.value].map(|it| parse_record(it));
         let described = fields_of_schema(&value["schema"]);
         if !is_event(payload(&value)) {
@@ -91,11 +139,8 @@ impl Newest {
         };
         let mut key_shape = JsonShape::default();
         key_shape.learn(payload(&key));
-        let options = [
-            ("format", "debezium-json"),
-            ("debezium-json.lossless", "true"),
-        ];
-        of_events(records, fields, &key_shape.fields(), options)
+        let fields = self.described_fields(&fields).unwrap_or(fields);
+        of_events(records, fields, &key_shape.fields(), JSON_EVENTS)
     }
 }
 

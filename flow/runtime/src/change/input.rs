@@ -4,7 +4,7 @@ use flow_connect::tables::{connector_of, location};
 use flow_connector_api::table::Context;
 use flow_kafka::client::Position;
 use flow_kafka::table::history::{History, falls_back_to_earliest, has_fixed_start};
-use flow_kafka::table::{cluster_config, is_kafka, reads};
+use flow_kafka::table::{cluster_config, is_kafka, is_upsert_kafka, reads};
 use flow_plan::{Fingerprint, Keyed, Operator, Plan, Table};
 use flow_state::{Error, Result};
 use thalweg_client::is_same_topic;
@@ -29,7 +29,9 @@ pub(super) struct Input {
 /// Whether the results need more of a source than the last row of each key.
 fn needs_history(plan: &Plan, prints: &[Fingerprint], source: usize) -> bool {
     let mut is_fed = Vec::new();
-    plan.sources[source].table.primary_key.is_empty()
+    let table = &plan.sources[source].table;
+    // A result of one row has upserts without a key.
+    (table.primary_key.is_empty() && !is_upsert_kafka(&table.options))
         || plan.nodes.iter().zip(prints).any(|(node, print)| {
             let is_source = matches!(node.operator, Operator::Source(at, _) if at == source);
             let follows = is_source || node.inputs.iter().any(|input| is_fed[*input]);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use flow_connect::tables::{capabilities, location};
 use flow_connector_api::table::{Context, Output};
-use flow_kafka::client::Pace;
+use flow_kafka::client::{Pace, is_authorized};
 use flow_kafka::table::history::has_fixed_start;
 use flow_kafka::table::is_kafka;
 use flow_state::cluster::ClusterConfig;
@@ -15,6 +15,7 @@ use flow_state::epoch::Epoch;
 use flow_state::names::client_id;
 use flow_state::{Error, MemoryBudget, Result};
 use thalweg_client::Client;
+use thalweg_model::acl::Operation;
 use tokio::runtime::Handle;
 
 use super::authors::{self, unless_failed};
@@ -93,7 +94,11 @@ impl Reset {
                 Manifest::empty()
             }
         });
-        stored.lineage = Some(stored.lineage_for(&job.plan, &published));
+        let mut lineage = stored.lineage_for(&job.plan, &published);
+        if !job.definitions().is_empty() {
+            super::replaced_inputs::start_anew(&mut lineage, home).await?;
+        }
+        stored.lineage = Some(lineage);
         let Some((mut matching, _)) = job
             .manifest()
             .matched(&stored, Scope::Nothing)
@@ -116,6 +121,21 @@ impl Reset {
         })
         .map_err(|error| secrets.redact_error(error))?;
         reset.plan.redact(&secrets);
+        Ok(reset)
+    }
+
+    /// As [`Self::new`], but it is also refused if it could not delete the topic after the state.
+    #[doc(hidden)]
+    pub async fn of_view(job: &Job, home: &Arc<Client>, defaults: &ClusterConfig) -> Result<Self> {
+        let mut reset = Self::new(job, home, defaults).await?;
+        for EarlierResult { topic, .. } in &reset.results {
+            if !is_authorized(home, Operation::Delete, topic).await? {
+                reset.plan.refuse(
+                    &job.name,
+                    &format!("computing its table again needs DELETE on topic '{topic}'"),
+                );
+            }
+        }
         Ok(reset)
     }
 

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Runtime;
 use super::chain::Chain;
+use super::commit_stamps::CommitStamps;
 use super::source_host::SourceHost;
 use crate::job::Phase;
 use crate::retention::CapturedTopics;
@@ -31,6 +32,11 @@ const WRITES_BYTES_MAX: usize = 4 << 20;
 const LETTER_HEADER_BYTES: usize = 2 << 10;
 /// What a dead letter keeps of a value that does not fit.
 const CUT_VALUE_BYTES: usize = 4 << 10;
+/// A snapshot is reported for as long again as it took, up to this time. The jobs that waited for it
+/// have then applied it, or report that themselves.
+const SNAPSHOT_LINGER_MAX: Duration = Duration::from_secs(3);
+const IN_SNAPSHOT: &str = "it is reading a snapshot of its tables";
+const SPLIT: &str = "it has committed only a part of a long transaction";
 
 /// The state of the loop that moves records from a source to the topic.
 struct Pump<'a, 'b> {
@@ -43,6 +49,10 @@ struct Pump<'a, 'b> {
     /// The acknowledgements that wait for the commit, each with the cause of a refusal.
     acknowledgements: Vec<(Acknowledgement, Option<String>)>,
     stops_at_bad_record: bool,
+    /// The stamps for the records, if the source captures tables.
+    stamps: Option<CommitStamps>,
+    /// Whether the last commit was overdue, and has only the first part of a change.
+    is_split: bool,
 }
 
 pub(super) async fn run(
@@ -57,6 +67,7 @@ pub(super) async fn run(
         checkpoints: runtime.checkpoints.clone(),
         writers: RefCell::default(),
         captured: CapturedTopics::new(file, client),
+        outputs: runtime.control.outputs.clone(),
     };
     if !source.captures_tables() {
         host.open(&context.topic, None).await?;
@@ -65,7 +76,12 @@ pub(super) async fn run(
         host.keep(&context.topic, Needed::All).await?;
     }
     let control = runtime.control;
+    let stamps = source
+        .captures_tables()
+        .then(|| CommitStamps::restore(&context.name, &runtime.claim.store));
     let mut pump = Pump {
+        stamps: stamps.transpose()?,
+        is_split: false,
         chain: Chain::load(runtime, &Positions::new()).await?,
         host: &host,
         writes: Writes::default(),
@@ -109,9 +125,16 @@ pub(super) async fn run(
 impl Pump<'_, '_> {
     async fn run(&mut self, mut input: Input) -> Result<Phase, Interruption> {
         let mut earliest = Instant::now();
+        let (mut snapshot_began, mut complete_at) = (None, earliest);
         loop {
+            let (was_in_snapshot, started) = (input.is_in_snapshot(), Instant::now());
             let first = timeout(TICK, input.next_attached()).await;
             let progress = *input.progress.borrow();
+            if input.is_in_snapshot() {
+                self.runtime
+                    .control
+                    .set_incomplete(Some(IN_SNAPSHOT.to_owned()));
+            }
             if progress.is_connected {
                 self.runtime.set_running();
             }
@@ -127,11 +150,24 @@ impl Pump<'_, '_> {
                         sleep_until(due.min(Instant::now() + INTERVAL_MIN * 5)).await;
                     }
                     earliest = Instant::now() + INTERVAL_MIN;
-                    self.commit([first].into_iter().chain(input.drain_attached()).collect())
-                        .await?;
+                    let mut chunks =
+                        Vec::from_iter([first].into_iter().chain(input.drain_attached()));
+                    // Under a steady load, the last chunk could always be partial.
+                    let last_whole = chunks.iter().rposition(|it| !it.0.is_partial);
+                    let partial = chunks.split_off(last_whole.map_or(0, |it| it + 1));
+                    for chunks in [chunks, partial].into_iter().filter(|it| !it.is_empty()) {
+                        self.commit(chunks).await?;
+                    }
                 }
                 Err(_) if self.is_overdue() => self.commit(Vec::new()).await?,
                 Err(_) => {}
+            }
+            if was_in_snapshot || input.is_in_snapshot() {
+                let took = snapshot_began.get_or_insert(started).elapsed();
+                complete_at = Instant::now() + took.min(SNAPSHOT_LINGER_MAX);
+            } else if progress.is_connected && !self.is_split && Instant::now() >= complete_at {
+                snapshot_began = None;
+                self.runtime.control.set_incomplete(None);
             }
             self.runtime.report(progress.lag);
             if is_last {
@@ -157,7 +193,12 @@ impl Pump<'_, '_> {
         Ok(self
             .chain
             .apply(record, &mut self.runtime.graph.counter())?
-            .and_then(|records| {
+            .and_then(|mut records| {
+                for record in &mut records {
+                    record
+                        .headers
+                        .extend(self.stamps.as_mut().map(|it| it.current().header()));
+                }
                 records
                     .iter()
                     .try_for_each(|record| self.host.with_writer(topic, |it| it.check(record)))?;
@@ -198,7 +239,7 @@ impl Pump<'_, '_> {
             return Ok(self.runtime.send(batches).await?);
         }
         let writes = std::mem::take(&mut self.writes);
-        let epoch = Epoch {
+        let mut epoch = Epoch {
             checkpoints: writes.entries,
             ..Epoch::default()
         };
@@ -206,6 +247,9 @@ impl Pump<'_, '_> {
             self.runtime.send(batches).await?;
             self.runtime.send_state(&epoch).await?;
         } else {
+            if let Some(stamps) = &mut self.stamps {
+                stamps.close(&mut epoch);
+            }
             self.runtime.commit(batches, epoch).await?;
             for (acknowledge, refusal) in self.acknowledgements.drain(..) {
                 acknowledge(refusal);
@@ -255,7 +299,13 @@ impl Pump<'_, '_> {
                 .extend(chunk.acknowledge.map(|call| (call, refusal)));
         }
         let started = Instant::now();
-        self.write(is_partial && !self.is_overdue()).await?;
+        let is_overdue = self.is_overdue();
+        self.is_split = is_partial && (self.is_split || is_overdue);
+        if is_partial && is_overdue {
+            self.runtime.control.set_incomplete(Some(SPLIT.to_owned()));
+            self.runtime.control.announce_incomplete().await;
+        }
+        self.write(is_partial && !is_overdue).await?;
         self.runtime.graph.wrote(started.elapsed());
         if let Some(error) = failure {
             sleep(TICK).await;

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use flow_connect::Connector;
 use flow_connector_api::source::Positions;
-use flow_connector_api::source_host::{History, Host, Needed, TopicLimits};
+use flow_connector_api::source_host::{CapturedTable, History, Host, Needed, TopicLimits};
 use flow_connector_api::{Record, Result};
 use flow_format::change_event::SHARED_KEY;
-use flow_kafka::client::{Partitions, ReaderOptions, Start, TopicReader, TopicWriter};
+use flow_kafka::client::{CommitStamp, Partitions, ReaderOptions, Start, TopicReader, TopicWriter};
 use flow_state::Checkpoints;
 use thalweg_client::{Batch, Client, TopicPartition, murmur2};
 
+use crate::catalog::Outputs;
 use crate::retention::CapturedTopics;
 
 /// A history holds one response of each partition in memory.
@@ -26,6 +27,7 @@ pub(super) struct SourceHost<'a> {
     pub(super) checkpoints: Checkpoints,
     pub(super) writers: RefCell<BTreeMap<String, TopicWriter>>,
     pub(super) captured: CapturedTopics<'a>,
+    pub(super) outputs: Outputs,
 }
 
 impl SourceHost<'_> {
@@ -60,12 +62,20 @@ impl Host for SourceHost<'_> {
             meta.create_topic(&self.client, topic, &[]).await?;
         }
         let mut writer = TopicWriter::open(&self.client, topic, meta.writer_options()).await?;
-        let limits = writer.limits();
+        let mut limits = writer.limits();
+        limits.record_bytes_max = limits
+            .record_bytes_max
+            .saturating_sub(CommitStamp::BYTES_MAX);
         if let Some(count) = partitions_max {
             writer.keep_partitions(count);
         }
         self.writers.borrow_mut().insert(topic.to_owned(), writer);
+        self.outputs.add(topic).await;
         Ok(limits)
+    }
+
+    async fn describe(&self, topic: &str, table: Option<CapturedTable>) -> bool {
+        self.outputs.describe(topic, table).await
     }
 
     async fn keep(&self, topic: &str, records: Needed) -> Result<()> {

@@ -1,8 +1,8 @@
 //! The stop flag and the status that a job's thread shares with its handle.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::JobStatus;
 use super::change::UpgradeStatus;
+use crate::catalog::Outputs;
 use crate::retention::Warnings;
 
 /// What a job's thread shares with its handle.
@@ -20,11 +21,37 @@ pub(crate) struct Control {
     pub(crate) status: watch::Sender<JobStatus>,
     pub(crate) upgrade: watch::Sender<Option<UpgradeStatus>>,
     pub(crate) warnings: Warnings,
+    pub(crate) outputs: Outputs,
+
+    /// Why the committed results may equal no state of the job's input.
+    pub(crate) incomplete: watch::Sender<Option<String>>,
+    /// The losses by compaction that the job could neither repair nor rule out.
+    pub(crate) suspected_losses: watch::Sender<Vec<String>>,
+    /// How long the job's transaction has been open. After an interruption, it tells the next run.
+    pub(crate) open_transaction_ms: AtomicU64,
 }
 
 impl Control {
     pub(crate) fn should_stop(&self) -> bool {
         self.stop.load(Relaxed)
+    }
+
+    pub(crate) fn set_incomplete(&self, cause: Option<String>) {
+        self.incomplete
+            .send_if_modified(|known| std::mem::replace(known, cause) != *known);
+    }
+
+    /// Waits until the readers of the job's tables can see why those are incomplete.
+    pub(crate) async fn announce_incomplete(&self) {
+        let cause = self.incomplete.borrow().clone();
+        self.outputs
+            .update(|it| it.caveats.incomplete = cause)
+            .await;
+    }
+
+    pub(crate) fn set_suspected_losses(&self, losses: Vec<String>) {
+        self.suspected_losses
+            .send_if_modified(|known| std::mem::replace(known, losses) != *known);
     }
 
     pub(crate) fn check_stop(&self) -> Result<()> {

@@ -56,6 +56,9 @@ pub struct Job {
     /// What its first start may and should change of the stored job.
     #[doc(hidden)]
     pub change: ChangeFlags,
+    /// Whether that start resets the job, because its table cannot be corrected in its topic.
+    #[doc(hidden)]
+    pub starts_over: bool,
     /// The version that runs until this one is ready.
     #[doc(hidden)]
     pub previous: Option<Arc<Job>>,
@@ -172,6 +175,48 @@ impl Job {
         let tables = sources.chain(plan.sinks.iter().map(|sink| &sink.table));
         let names = tables.flat_map(|it| crate::retention::topics_of(it, cluster));
         names.map(str::to_owned).collect()
+    }
+
+    /// Returns the topics of `cluster` that its plan reads by name.
+    #[doc(hidden)]
+    pub fn input_topics(&self, cluster: &ClusterConfig) -> BTreeSet<String> {
+        if let Some(connector) = &self.connector {
+            let (read, written) = connector.topics();
+            return read
+                .into_iter()
+                .filter(|it| !written.contains(it))
+                .collect();
+        }
+        let plan = self.clone().in_cluster(cluster).plan;
+        let names = plan
+            .sources
+            .iter()
+            .flat_map(|it| crate::retention::topics_of(&it.table, cluster));
+        names.map(str::to_owned).collect()
+    }
+
+    /// Returns the warnings about rows that will expire, which a running job finds by itself.
+    #[doc(hidden)]
+    pub async fn retention_warnings(
+        &self,
+        client: &Arc<thalweg_client::Client>,
+        cluster: &ClusterConfig,
+    ) -> Result<Vec<String>> {
+        match &self.connector {
+            Some(connector) => crate::retention::check_captured(&connector.file, client).await,
+            None if self.is_sql() => {
+                crate::retention::check_tables(&self.plan, client, cluster).await
+            }
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// Whether all it does is to compute one table of its own from tables that it does not declare.
+    #[doc(hidden)]
+    pub fn is_view(&self) -> bool {
+        self.is_sql()
+            && self.definitions().keys().any(|it| it.starts_with("read "))
+            && matches!(&self.plan.sinks[..], [only] if kafka::owns_topic(&only.table))
     }
 
     /// Gives the topics for which it names no servers those of `cluster`.

@@ -9,7 +9,8 @@ use std::time::Duration;
 use flow_connect::Connector;
 use flow_connector_api::source_host::Needed;
 use flow_format::change_event::SourceTable;
-use flow_kafka::client::{CleanupPolicy, Removals, is_authorized};
+use flow_kafka::client::is_authorized;
+use flow_kafka::reconcile::{CleanupPolicy, Removals};
 use flow_state::{Error, Result, clock};
 use futures::TryStreamExt;
 use thalweg_client::{Client, ClientError, OffsetAt};
@@ -22,6 +23,7 @@ use super::losses::Losses;
 use super::settings::{adopt, if_allowed, is_refused};
 use super::warnings::Warnings;
 use crate::catalog::records::Records;
+use crate::catalog::stored;
 
 type Configs = BTreeMap<String, String>;
 
@@ -49,6 +51,33 @@ fn has_all(configs: &Configs, wanted: &[(&str, &str)]) -> bool {
 fn keeping_all(topic: &str) -> String {
     let settings = WHOLE.map(|(key, value)| format!("--set {key}={value}"));
     format!("`thalweg topic alter {topic} {}`", settings.join(" "))
+}
+
+/// Returns the warnings about the topics of a source that is not running.
+pub(crate) async fn check_captured(file: &Connector, client: &Client) -> Result<Vec<String>> {
+    let (mut warnings, own) = (Vec::new(), file.meta.topic());
+    if let flow_connect::Direction::Source(source) = &file.direction
+        && source.captures_tables()
+        && !file.meta.limits_retention()
+    {
+        let is_written = |name: &str| match source.has_topic_per_table() {
+            true => name
+                .strip_prefix(own)
+                .is_some_and(|it| it.starts_with('.') && it.matches('.').count() == 2),
+            false => name == own,
+        };
+        for topic in client
+            .all_topics()
+            .await?
+            .iter()
+            .filter(|it| is_written(&it.name))
+        {
+            let configs = if_allowed(client.topic_configs(&topic.name).await)?;
+            warnings
+                .extend(configs.and_then(|it| Limits::of(&it).warning(&topic.name, Limits::NONE)));
+        }
+    }
+    Ok(warnings)
 }
 
 /// What a source knows of one of its topics.
@@ -103,11 +132,26 @@ impl<'a> CapturedTopics<'a> {
 
     /// Creates a topic, or ends its compaction if that no longer keeps what is `needed`. Settings
     /// that a user has chosen stay.
-    pub(crate) async fn keep(&self, topic: &str, needed: Needed) -> flow_connector_api::Result<()> {
+    pub(crate) async fn keep(
+        &self,
+        topic: &str,
+        mut needed: Needed,
+    ) -> flow_connector_api::Result<()> {
         if !self.topics.borrow().contains_key(topic) {
             self.create(topic, &needed).await?;
         }
         let configs = self.configs(topic).await?;
+        if let Needed::LastOfKey(table) = &needed
+            && topic == self.file.meta.topic()
+            && configs.as_ref().is_some_and(|it| has_all(it, &COMPACTED))
+            && self
+                .is_first_writer(topic, table)
+                .await
+                .map_err(|it| flow_connector_api::Error::Unavailable(it.to_string()))?
+                == Some(false)
+        {
+            needed = Needed::All;
+        }
         if let Some(configs) = configs.as_ref().filter(|_| needed >= Needed::All)
             && CleanupPolicy::of(configs).is_compacted == Some(true)
         {
@@ -179,9 +223,16 @@ impl<'a> CapturedTopics<'a> {
         Ok(warnings)
     }
 
-    /// Ends the compaction of a topic that starts with another table. Of two connectors that share a
-    /// topic, one finds that.
-    async fn check_owner(&self, topic: &str, table: &str) -> Result<()> {
+    /// Whether a topic starts with this table, unless it is empty or the job may not read it.
+    async fn is_first_writer(&self, topic: &str, table: &str) -> Result<Option<bool>> {
+        if stored::captured(&self.client, topic)
+            .await?
+            .is_some_and(|it| it.0.name != table)
+        {
+            return Ok(Some(false));
+        } else if !is_authorized(&self.client, Operation::Read, topic).await? {
+            return Ok(None);
+        }
         let records = Records::new(Arc::clone(&self.client), 0);
         let mut chunks = records.read(records.extent(topic, OffsetAt::Earliest).await?);
         let mut is_own = None;
@@ -195,6 +246,12 @@ impl<'a> CapturedTopics<'a> {
                 Ok::<_, Error>(())
             })?;
         }
+        Ok(is_own)
+    }
+
+    /// Ends the compaction of a topic that two connectors have begun at the same time.
+    async fn check_owner(&self, topic: &str, table: &str) -> Result<()> {
+        let is_own = self.is_first_writer(topic, table).await?;
         if is_own == Some(false) {
             self.keep(topic, Needed::All).await?;
         } else if let Some(known) = self.topics.borrow_mut().get_mut(topic) {

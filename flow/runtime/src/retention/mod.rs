@@ -10,9 +10,9 @@ mod settings;
 mod sql_tables;
 mod warnings;
 
-pub(crate) use captured::CapturedTopics;
+pub(crate) use captured::{CapturedTopics, check_captured};
 pub use losses::Losses;
 pub(crate) use settings::{adopt, own_configs};
 pub use sql_tables::expired_inputs;
-pub(crate) use sql_tables::{result_limits, topics_of, watch_tables};
+pub(crate) use sql_tables::{check_tables, result_limits, topics_of, watch_tables};
 pub(crate) use warnings::Warnings;

@@ -116,7 +116,8 @@ pub async fn expired_inputs(
 /// Renews the warnings about the tables that a job has in its own cluster.
 pub(crate) async fn watch_tables(job: String, plan: Arc<Plan>, home: Cluster, warnings: Warnings) {
     let mut watch = Watch {
-        home,
+        client: home.client,
+        cluster: home.config,
         losses: Losses::default(),
         described: BTreeMap::new(),
     };
@@ -127,8 +128,24 @@ pub(crate) async fn watch_tables(job: String, plan: Arc<Plan>, home: Cluster, wa
     }
 }
 
+/// Returns the warnings about the tables of a job that is not running.
+pub(crate) async fn check_tables(
+    plan: &Plan,
+    client: &Arc<Client>,
+    cluster: &ClusterConfig,
+) -> Result<Vec<String>> {
+    let mut watch = Watch {
+        client: Arc::clone(client),
+        cluster: cluster.clone(),
+        losses: Losses::default(),
+        described: BTreeMap::new(),
+    };
+    watch.check(plan).await
+}
+
 struct Watch {
-    home: Cluster,
+    client: Arc<Client>,
+    cluster: ClusterConfig,
     losses: Losses,
     /// Where each topic is stored, and its limits. A refusal outlasts its check, because each
     /// repetition would add to the brokers' audit log.
@@ -138,7 +155,7 @@ struct Watch {
 impl Watch {
     async fn describe(&mut self, topic: &str) -> Result<Option<(String, Limits)>> {
         if !self.described.contains_key(topic) {
-            let found = describe(&self.home.client, topic).await?;
+            let found = describe(&self.client, topic).await?;
             let found = found.map(|(name, configs)| (name, Limits::of(&configs)));
             self.described.insert(topic.to_owned(), found);
         }
@@ -150,7 +167,7 @@ impl Watch {
         let mut all = Vec::new();
         for Source { table, .. } in inputs(plan, sink) {
             all.extend((!kafka::is_kafka(table)).then_some(Limits::NONE));
-            for topic in topics_of(table, &self.home.config) {
+            for topic in topics_of(table, &self.cluster) {
                 all.extend(self.describe(topic).await?.map(|it| it.1));
             }
         }
@@ -160,11 +177,11 @@ impl Watch {
     async fn check(&mut self, plan: &Plan) -> Result<Vec<String>> {
         self.described.retain(|_, it| it.is_none());
         let mut needs = Vec::new();
-        for topic in tables_read(plan, &self.home.config) {
+        for topic in tables_read(plan, &self.cluster) {
             needs.push((topic, Limits::NONE));
         }
         for (index, sink) in plan.sinks.iter().enumerate() {
-            for topic in topics_of(&sink.table, &self.home.config) {
+            for topic in topics_of(&sink.table, &self.cluster) {
                 if has_changes(&sink.table) {
                     needs.push((topic, Limits::NONE));
                 } else if kafka::owns_topic(&sink.table) {
@@ -178,7 +195,7 @@ impl Watch {
                 warnings.extend(limits.warning(&stored_in, needed));
             }
             if needed == Limits::NONE {
-                match self.losses.notice(&self.home.client, topic).await {
+                match self.losses.notice(&self.client, topic).await {
                     // The table may have other credentials than the job.
                     Err(Error::Failed(_)) => {}
                     notice => warnings.extend(notice?),

@@ -4,14 +4,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use flow_connect::tables as connectors;
-use flow_connector_api::table::{Availability, Context, PartitionOffsets, RepairStep, Source};
+use flow_connector_api::table::{
+    Availability, CommitNumbers, Context, Cut, PartitionOffsets, RepairStep, Source, Transactional,
+};
 use flow_engine::{Activity, CHUNK_ROWS, Engine};
 use flow_plan::{Plan, Table};
 use flow_state::epoch::Epoch;
 use flow_state::{Checkpoints, LocalStore, Result, clock};
 
 use super::frontier::ENDED;
-use super::intake::EngineIntake;
+use super::intake::{Downstream, EngineIntake};
 use super::leading_records::LeadingRecords;
 use crate::job::SourceStatus;
 
@@ -90,8 +92,8 @@ struct Input {
     end_key: Option<Vec<u8>>,
 }
 
-/// Returns the context of a source. The sinks hold all results of a read, and a join can multiply
-/// its rows. A source that cannot end a read early then gets the small chunks of one thread.
+/// Returns the context of a source. A join can multiply the rows of a read, so a source that has
+/// no position within a read gets the small chunks of one thread.
 fn source_context(plan: &Plan, table: &Table, context: &Context) -> Context {
     let ends_early = connectors::connector_of(&table.options).is_ok_and(|it| it.ends_reads_early());
     let mut context = context.clone();
@@ -99,6 +101,11 @@ fn source_context(plan: &Plan, table: &Table, context: &Context) -> Context {
         context.threads = 1;
     }
     context
+}
+
+/// Whether the engine gives each sink only the net changes between states of the input.
+pub(super) fn has_only_views(plan: &Plan) -> bool {
+    !plan.sinks.is_empty() && (0..plan.sinks.len()).all(|it| plan.is_view(it))
 }
 
 /// The sources of a job, in the order of its plan.
@@ -130,6 +137,12 @@ impl Inputs {
                 if context.threads == 1 && !plan.calls_for_each_batch() {
                     source.limit_chunks(CHUNK_ROWS);
                 }
+                if (0..plan.sinks.len()).all(|it| plan.is_exact(it))
+                    && !plan.is_dataflow()
+                    && !planned.has_watermark
+                {
+                    source.start_from_current_rows();
+                }
                 Some(source)
             };
             let job_timeout = plan
@@ -154,7 +167,76 @@ impl Inputs {
                 end_key,
             });
         }
-        Ok(Self(inputs))
+        // The last commit can have ended within a round, which the job completes first.
+        let (mut inputs, mut commits) = (Self(inputs), CommitNumbers::new());
+        for (source, number) in inputs.transactional().flat_map(|it| it.last_commits()) {
+            commits
+                .entry(source)
+                .and_modify(|it| *it = number.max(*it))
+                .or_insert(number);
+        }
+        inputs
+            .transactional()
+            .try_for_each(|it| it.admit(&commits))?;
+        Ok(inputs)
+    }
+
+    fn sources(&self) -> impl Iterator<Item = (&str, &dyn Source)> {
+        self.0
+            .iter()
+            .filter_map(|it| Some((&*it.table, &**it.source.as_ref()? as &dyn Source)))
+    }
+
+    fn transactional(&mut self) -> impl Iterator<Item = &mut dyn Transactional> {
+        self.0
+            .iter_mut()
+            .filter_map(|it| it.source.as_mut()?.transactional())
+    }
+
+    /// Whether records of the current round or of the next one are unread.
+    fn has_unread_commits(&mut self) -> bool {
+        self.transactional()
+            .any(|it| it.is_in_round() || !it.waiting_commits().is_empty())
+    }
+
+    /// Admits further commits of database sources, if all earlier ones were read. Returns whether
+    /// it has. A round ends with the fetched records of some partition, so a backlog takes many.
+    pub(super) fn begin_round(&mut self) -> Result<bool> {
+        if self.transactional().any(|it| it.is_in_round()) {
+            return Ok(false);
+        }
+        let mut commits = CommitNumbers::new();
+        for (source, number) in self.transactional().flat_map(|it| it.waiting_commits()) {
+            commits
+                .entry(source)
+                .and_modify(|it| *it = number.min(*it))
+                .or_insert(number);
+        }
+        if commits.is_empty() {
+            return Ok(false);
+        }
+        self.transactional().try_for_each(|it| it.admit(&commits))?;
+        Ok(true)
+    }
+
+    /// Returns what the rows of all sources amount to.
+    pub(super) fn cut(&self) -> Cut {
+        self.sources()
+            .map(|(_, it)| it.cut())
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Says which source has yet to reach the present state of its table.
+    pub(super) fn incomplete(&self) -> Option<String> {
+        self.sources()
+            .find_map(|(table, it)| Some(format!("it is {} `{table}`", it.incomplete()?)))
+    }
+
+    pub(super) fn suspected_losses(&self) -> Vec<String> {
+        self.sources()
+            .flat_map(|(_, it)| it.suspected_losses())
+            .collect()
     }
 
     /// Partitions with watermarks are read in event-time order, so that a backfill keeps few
@@ -197,27 +279,25 @@ impl Inputs {
                     })
             })
         };
-        Ok(
-            match candidates(false)
-                .chain(candidates(true).min())
-                .map(|(_, turn)| turn)
-                .min()
-            {
-                Some((false, _, source, partition)) => Next::Read(source, partition),
-                Some(_) => Next::Behind,
-                None if self.0.iter().all(|input| input.is_finished) => Next::Finished,
-                None => Next::CaughtUp,
-            },
-        )
+        let turn = candidates(false)
+            .chain(candidates(true).min())
+            .map(|(_, turn)| turn)
+            .min();
+        Ok(match turn {
+            Some((false, _, source, partition)) => Next::Read(source, partition),
+            Some(_) => Next::Behind,
+            None if self.0.iter().all(|input| input.is_finished) => Next::Finished,
+            None if self.has_unread_commits() => Next::Behind,
+            None => Next::CaughtUp,
+        })
     }
 
-    /// Pushes a partition's next rows into the engine, and calls `pushed` with the size of each
-    /// chunk, which says whether the read should end. Returns the time spent in the connector.
+    /// Pushes a partition's next rows into the engine. Returns the time spent in the connector.
     pub(super) fn read(
         &mut self,
         (index, partition): (usize, usize),
         engine: &mut Engine,
-        mut pushed: impl FnMut(&mut Engine, usize) -> Result<bool>,
+        downstream: &mut dyn Downstream,
     ) -> Result<Duration> {
         let input = &mut self.0[index];
         let Some(source) = &mut input.source else {
@@ -228,14 +308,14 @@ impl Inputs {
         let started = clock::now();
         let is_recalling = source.recall(partition, &mut |rows| {
             engine.recall(index, &rows, clock::now_ms())?;
-            pushed(engine, rows.len()).map(drop)
+            downstream.on_pushed(engine, rows.len()).map(drop)
         })?;
         if is_recalling {
             state.last_read = clock::now();
             return Ok(state.last_read - started);
         }
 
-        let mut intake = EngineIntake::new(engine, (index, &name), &mut pushed);
+        let mut intake = EngineIntake::new(engine, (index, &name), downstream);
         source.read_into(partition, &mut intake)?;
         let (leading_row, downstream) = (intake.leading_row, intake.downstream);
         if intake.rows > 0 {
@@ -345,7 +425,11 @@ impl Inputs {
                 });
             let slowest_partition = active
                 .min_by_key(|(_, partition)| partition.watermark)
-                .map(|(index, _)| source.partition_name(index).to_owned());
+                .map(|(index, _)| source.partition_name(index).to_owned())
+                // Time does not advance while all partitions are idle.
+                .or_else(|| {
+                    (input.has_watermark && !input.is_finished).then(|| "a later record".to_owned())
+                });
             let is_loading = |at| matches!(source.availability(at), Availability::Loading);
             let count = input.partitions.len();
             let is_waiting = (count == 0 && !input.is_finished) || (0..count).any(is_loading);

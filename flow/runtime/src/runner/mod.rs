@@ -1,7 +1,9 @@
 //! A job's thread: claims the job, restores its state, runs it, and restarts it after an outage.
 
 mod allocators;
+mod announcer;
 mod audit;
+mod boundaries;
 mod claimant;
 mod collectors;
 mod committer;
@@ -14,10 +16,12 @@ mod intake;
 mod leading_records;
 mod load;
 mod lookups;
+mod outputs;
 mod pipeline;
 mod predecessor;
 mod recent;
 mod recorder;
+mod spill;
 mod staging;
 mod stored_keys;
 mod sweeper;
@@ -41,7 +45,8 @@ use thalweg_model::backoff::Backoff;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::change::{Change, UpgradeStatus, beginning};
+use crate::catalog::stored::Caveats;
+use crate::change::{Change, Reset, UpgradeStatus, beginning};
 use crate::connector_file::Claim;
 use crate::handover::replay::Replay;
 use crate::job::{Control, Environment, Job, JobStatus, Phase};
@@ -51,11 +56,13 @@ use crate::state::changelog::Changelog;
 use crate::state::manifest::Manifest;
 use crate::state::tables::{self, PublishedTables};
 use allocators::return_memory_promptly;
+use announcer::{Announcer, Results};
 use claimant::Claimant;
 use committer::Committer;
 use draft::Setting;
 use frontier::lower_watermarks;
-use pipeline::{Pipeline, open_sinks};
+use outputs::open_sinks;
+use pipeline::Pipeline;
 use predecessor::{Predecessor, SharedStore};
 use recent::Recent;
 use sweeper::Sweeper;
@@ -81,6 +88,9 @@ pub struct RunningJob {
     status: watch::Receiver<JobStatus>,
     upgrade: watch::Receiver<Option<UpgradeStatus>>,
     warnings: Warnings,
+    incomplete: watch::Receiver<Option<String>>,
+    suspected_losses: watch::Receiver<Vec<String>>,
+    announcer: Announcer,
     recent: Mutex<Recent>,
     thread: JoinHandle<()>,
 }
@@ -104,13 +114,18 @@ impl RunningJob {
 
         let control = Control::default();
         let warnings = control.warnings.clone();
+        let incomplete = control.incomplete.subscribe();
+        let suspected_losses = control.suspected_losses.subscribe();
         let (stop, status, upgrade) = (
             Arc::clone(&control.stop),
             control.status.subscribe(),
             control.upgrade.subscribe(),
         );
+        let announcer = Announcer::new(&control);
+        let of_runner = announcer.clone();
         let runner = Runner {
             claimant: Claimant::new(environment.state_directory.join(&job.name), standby),
+            to_reset: job.starts_over.then(|| job.clone()),
             job: job.in_cluster(&environment.cluster),
             environment,
             predecessor: None,
@@ -124,12 +139,15 @@ impl RunningJob {
         let thread = thread::Builder::new()
             .name("job".to_owned())
             .stack_size(STACK_BYTES)
-            .spawn(|| runner.run());
+            .spawn(move || runner.run(&of_runner));
         Ok(Self {
             stop,
             status,
             upgrade,
             warnings,
+            incomplete,
+            suspected_losses,
+            announcer,
             recent: Mutex::default(),
             thread: thread.map_err(|cause| format!("cannot start a thread: {cause}"))?,
         })
@@ -153,7 +171,32 @@ impl RunningJob {
     /// Returns what needs a person although the job runs, such as rows that will expire.
     #[doc(hidden)]
     pub fn warnings(&self) -> Vec<String> {
-        self.warnings.reported()
+        [self.warnings.reported(), self.suspected_losses()].concat()
+    }
+
+    /// Says why the committed results may equal no state of the job's input, as during a backfill.
+    #[doc(hidden)]
+    pub fn incomplete(&self) -> Option<String> {
+        self.incomplete.borrow().clone()
+    }
+
+    /// Returns the losses by compaction that the job could neither repair nor rule out.
+    #[doc(hidden)]
+    pub fn suspected_losses(&self) -> Vec<String> {
+        self.suspected_losses.borrow().clone()
+    }
+
+    /// Returns what the readers of the job's tables are told while it runs.
+    #[doc(hidden)]
+    pub fn caveats(&self) -> Caveats {
+        self.announcer.caveats()
+    }
+
+    /// Tells those readers whether an input has changed in a way that the job cannot follow.
+    #[doc(hidden)]
+    pub fn set_outdated(&self, is_outdated: bool) {
+        let flag = &self.announcer.is_outdated;
+        flag.send_if_modified(|it| std::mem::replace(it, is_outdated) != is_outdated);
     }
 
     /// Asks the job to commit what it has read and end.
@@ -177,6 +220,8 @@ impl RunningJob {
 /// The state that a job's thread keeps across restarts.
 struct Runner {
     job: Job,
+    /// The job as it was planned, without the servers of its cluster, until it has started over.
+    to_reset: Option<Job>,
     environment: Environment,
     /// It closes its store before `control` shows that the job has ended.
     claimant: Claimant,
@@ -195,10 +240,12 @@ struct Runner {
 }
 
 impl Runner {
-    fn run(mut self) {
+    fn run(mut self, announcer: &Announcer) {
+        let following = self.environment.runtime.spawn(announcer.clone().follow());
         let result = catch_unwind(AssertUnwindSafe(|| self.run_or_fall_back()));
         self.predecessor = None;
         self.control.upgrade.send_replace(None);
+        let is_owner = self.has_connected && !matches!(result, Ok(Err(Error::Fenced)));
         let (phase, error) = match result {
             Ok(Ok(phase)) => (phase, None),
             Ok(Err(Error::Stopped)) => (Phase::Stopped, None),
@@ -208,6 +255,10 @@ impl Runner {
                 Some("internal error: the job panicked; the log has the details".to_owned()),
             ),
         };
+        following.abort();
+        if is_owner {
+            self.environment.runtime.block_on(announcer.close(phase));
+        }
         self.control
             .status
             .send_modify(|status| (status.phase, status.error) = (phase, error));
@@ -251,6 +302,7 @@ impl Runner {
         };
         let mut runner = Self {
             job: previous.clone(),
+            to_reset: None,
             environment: self.environment.clone(),
             claimant: self.claimant.for_predecessor(),
             predecessor: None,
@@ -259,6 +311,9 @@ impl Runner {
             control: Control {
                 status: self.control.status.clone(),
                 warnings: self.control.warnings.clone(),
+                outputs: self.control.outputs.clone(),
+                incomplete: self.control.incomplete.clone(),
+                suspected_losses: self.control.suspected_losses.clone(),
                 ..Control::default()
             },
             has_connected: true,
@@ -356,6 +411,7 @@ impl Runner {
                 self.has_connected = true;
                 let (store, changelog, manifest) = self.take_over(home, &context, memory)?;
                 manifest.apply_to(Arc::make_mut(&mut job.plan));
+                runtime.block_on(announcer::mark_changes(Arc::make_mut(&mut job.plan), home))?;
                 has_retired_rows = manifest
                     .lineage
                     .as_ref()
@@ -414,6 +470,8 @@ impl Runner {
                 committer.commit_ahead(delivery)?;
             }
             let sinks = open_sinks(&job, &context, &store)?;
+            // The sinks have now created their topics.
+            context.runtime.block_on(self.control.outputs.flush());
             let _watch = self.watch_tables(&context);
             Pipeline::open(&job, sinks, &context, Arc::clone(&store), committer, memory)?
                 .owned_by(owner)?
@@ -437,6 +495,9 @@ impl Runner {
         let mut task = JoinSet::new();
         if let Some(home) = context.home.clone().filter(|_| self.job.is_sql()) {
             let (name, plan) = (self.job.name.clone(), Arc::clone(&self.job.plan));
+            let outputs = self.control.outputs.clone();
+            let expired = announcer::await_expired_rows(Arc::clone(&plan), home.clone(), outputs);
+            task.spawn_on(expired, &context.runtime);
             let watch = watch_tables(name, plan, home, self.control.warnings.clone());
             task.spawn_on(watch, &context.runtime);
         }
@@ -624,6 +685,28 @@ impl Runner {
         Ok(tables)
     }
 
+    /// Resets a job that starts over, unless this version has already stored its state. So the next
+    /// start completes an interrupted reset.
+    fn start_over(&mut self, home: &Cluster, context: &Context) -> Result<()> {
+        let Some(job) = &self.to_reset else {
+            return Ok(());
+        };
+        let (client, defaults) = (&home.client, &context.defaults);
+        context.runtime.block_on(async {
+            let stored = crate::state::changelog::read_manifest(client, &job.name).await?;
+            if stored.is_some_and(|it| it.has_applied(job.change.id)) {
+                return Ok(());
+            }
+            let reset = Reset::of_view(job, client, defaults).await?;
+            reset.plan.check()?;
+            tracing::info!("job '{}' computes its table again", job.name);
+            self.claimant.standby = None;
+            reset.apply(client, defaults).await
+        })?;
+        self.to_reset = None;
+        Ok(())
+    }
+
     /// Makes the stored job this version, claims it and restores its state.
     fn take_over(
         &mut self,
@@ -632,7 +715,13 @@ impl Runner {
         memory: MemoryBudget,
     ) -> Result<(Arc<LocalStore>, Changelog, Manifest)> {
         let runtime = &context.runtime;
+        self.start_over(home, context)?;
         let mut change = self.plan_change(home, context, memory)?;
+        let results = match (change.has_stored(), change.needs_switch()) {
+            (false, _) => Results::None,
+            (true, false) => Results::Kept,
+            (true, true) => Results::Replayed,
+        };
         let tables = runtime.block_on(self.open_tables(home, change.has_stored()))?;
         if change.needs_switch() {
             self.upgrade(change, home, context, memory).run(&tables)?;
@@ -659,6 +748,8 @@ impl Runner {
         };
         let mut changelog =
             runtime.block_on(self.claimant.claim(setting, &change, &tables, None))?;
+        let (run, outputs) = (self.claimant.token, &control.outputs);
+        runtime.block_on(announcer::open(job, run, home, &tables, results, outputs))?;
         let action = if change.has_stored() {
             "resumes from"
         } else {

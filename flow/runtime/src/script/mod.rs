@@ -2,6 +2,7 @@
 
 mod connector_file;
 mod dataflow;
+mod inputs;
 mod resolve;
 
 use std::io::Read;
@@ -226,6 +227,7 @@ impl Script {
             connector: None,
             results: None,
             change: ChangeFlags::default(),
+            starts_over: false,
             previous: None,
             may_be_edited: false,
             text_digest: flow_plan::digest(&(&self.text, &self.zone)),

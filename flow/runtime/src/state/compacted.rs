@@ -94,6 +94,16 @@ pub fn batches<'a>(
     partition: &TopicPartition,
     entries: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
 ) -> Vec<(TopicPartition, Batch)> {
+    compressed_batches(partition, entries, Compression::None)
+}
+
+/// As [`batches`], with a codec.
+#[doc(hidden)]
+pub fn compressed_batches<'a>(
+    partition: &TopicPartition,
+    entries: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    codec: Compression,
+) -> Vec<(TopicPartition, Batch)> {
     let mut writer = BatchWriter::new(BATCH_BYTES_MAX);
     let timestamp = Timestamp(clock::now_ms());
     for (key, value) in entries {
@@ -104,9 +114,7 @@ pub fn batches<'a>(
             headers: &[],
         });
     }
-    let batches = writer
-        .finish(Compression::None)
-        .expect("no codec is involved");
+    let batches = writer.finish(codec).expect("a codec takes any bytes");
     batches
         .into_iter()
         .map(|batch| (partition.clone(), batch))

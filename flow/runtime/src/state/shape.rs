@@ -137,7 +137,13 @@ impl Shape {
         let retyped = new.columns.iter().find(|to| {
             let mut earlier = old.columns.iter().filter(|from| from.name == to.name);
             earlier.any(|from| {
-                !matches!(to.data_type, DataType::Row(_)) && !widens(&from.data_type, &to.data_type)
+                // Avro and JSON read an integer as a double.
+                let is_promoted = is_kafka(table)
+                    && from.data_type.is_integer()
+                    && to.data_type == DataType::Double;
+                !is_promoted
+                    && !matches!(to.data_type, DataType::Row(_))
+                    && !widens(&from.data_type, &to.data_type)
             })
         });
         retyped

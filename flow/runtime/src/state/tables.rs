@@ -20,6 +20,10 @@ pub struct PublishedTable {
     /// The id of the topic, if that holds nothing but the job's rows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) own_topic_id: Option<String>,
+    /// The database's type of each text column that does not compare as text.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub source_types: BTreeMap<String, String>,
 }
 
 /// The stored form of a published table's column.
@@ -64,13 +68,28 @@ pub(crate) async fn of(
                 .await
                 .map_err(|error| error.in_table(&table.name))?
         {
-            tables.insert(table.name.clone(), PublishedTable::of(table));
+            tables.insert(table.name.clone(), PublishedTable::of_sink(plan, table));
         }
     }
     Ok(tables)
 }
 
 impl PublishedTable {
+    /// Whether an option says how the records are encoded, and not how a job reaches them.
+    pub(crate) fn keeps_option(key: &str, value: &str) -> bool {
+        (!kafka::registry::is_connection_option(key) || value == kafka::registry::OF_CLUSTER)
+            && !["properties.", "scan.", "sink."]
+                .iter()
+                .any(|prefix| key.starts_with(prefix))
+    }
+
+    pub(crate) fn of_sink(plan: &Plan, table: &Table) -> Self {
+        Self {
+            source_types: plan.source_types(&table.name).into_iter().collect(),
+            ..Self::of(table)
+        }
+    }
+
     pub(crate) fn of(table: &Table) -> Self {
         let columns = table.columns.iter().map(|column| PublishedColumn {
             name: column.name.clone(),
@@ -82,12 +101,10 @@ impl PublishedTable {
             nullable: column.nullable,
             metadata: column.metadata.clone(),
         });
-        let options = table.options.iter().filter(|(key, value)| {
-            (!kafka::registry::is_connection_option(key) || *value == kafka::registry::OF_CLUSTER)
-                && !["properties.", "scan.", "sink."]
-                    .iter()
-                    .any(|prefix| key.starts_with(prefix))
-        });
+        let options = table
+            .options
+            .iter()
+            .filter(|(key, value)| Self::keeps_option(key, value));
         Self {
             columns: columns.collect(),
             primary_key: table
@@ -99,6 +116,7 @@ impl PublishedTable {
                 .map(|(key, value)| (key.to_owned(), value.to_owned()))
                 .collect(),
             own_topic_id: None,
+            source_types: BTreeMap::new(),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use comfy_table::{Table, presets};
 use flow_runtime::job::JobStatus;
+use flow_state::cluster::ClusterConfig;
 use flow_state::names::{jobs_topic, program, status_topic};
 use flow_state::{Result, clock};
 use indicatif::HumanBytes;
@@ -28,12 +29,20 @@ pub(super) async fn pools(registry: &Registry, output: OutputFormat) -> Result<(
     }
 }
 
-pub(super) async fn list(registry: &Registry, output: OutputFormat) -> Result<()> {
+pub(super) async fn list(
+    registry: &Registry,
+    cluster: &ClusterConfig,
+    output: OutputFormat,
+) -> Result<()> {
     let (jobs, reports) = (
         registry.jobs_if_allowed().await?,
         registry.read(status_topic()).await?,
     );
-    let views = JobView::all(jobs.as_ref(), &reports);
+    let mut views = JobView::all(jobs.as_ref(), &reports);
+    for view in &mut views {
+        view.check_paused(jobs.as_ref(), &registry.client, cluster)
+            .await;
+    }
     match output {
         OutputFormat::Json => print(format_args!(
             "{:#}",
@@ -42,7 +51,7 @@ pub(super) async fn list(registry: &Registry, output: OutputFormat) -> Result<()
         OutputFormat::Table => {
             print_jobs(&views)?;
             for view in &views {
-                for warning in view.report.iter().flat_map(|it| &it.warnings) {
+                for warning in view.warnings() {
                     tracing::warn!("job '{}': {warning}", view.name);
                 }
             }
@@ -51,11 +60,18 @@ pub(super) async fn list(registry: &Registry, output: OutputFormat) -> Result<()
     }
 }
 
-pub(super) async fn describe(registry: &Registry, name: &str, output: OutputFormat) -> Result<()> {
+pub(super) async fn describe(
+    registry: &Registry,
+    cluster: &ClusterConfig,
+    name: &str,
+    output: OutputFormat,
+) -> Result<()> {
     let jobs = registry.jobs_if_allowed().await?;
     let reports = registry.read(status_topic()).await?;
     let view = JobView::find(name, jobs.as_ref(), &reports)?;
-    let view = view.ok_or_else(|| deploy::not_deployed(name))?;
+    let mut view = view.ok_or_else(|| deploy::not_deployed(name))?;
+    view.check_paused(jobs.as_ref(), &registry.client, cluster)
+        .await;
     let deployment: Option<Deployment> = jobs.map_or(Ok(None), |it| it.get(name))?;
     let seen: Option<History> = reports.get(&history_key(name)).unwrap_or_default();
     let lists = [deployment.map(|it| it.changes), seen]
@@ -70,12 +86,15 @@ pub(super) async fn describe(registry: &Registry, name: &str, output: OutputForm
         return print(format_args!("{json:#}"));
     }
     print_jobs(std::slice::from_ref(&view))?;
+    for warning in view.warnings() {
+        print(format_args!("\nWarning: {warning}"))?;
+    }
     if let Some(report) = view.report {
         if let Some(upgrade) = &report.upgrade {
             print(format_args!("\nUpgrade: {upgrade}"))?;
         }
-        for warning in &report.warnings {
-            print(format_args!("\nWarning: {warning}"))?;
+        if let Some(cause) = &report.caveats.incomplete {
+            print(format_args!("\nIncomplete: {cause}"))?;
         }
         print_status(report.status)?;
     }

@@ -74,6 +74,7 @@ fn execute(
             } => {
                 resources.connectors.share_secrets();
                 let script = ScriptFile {
+                    restored: change.from_savepoint.clone(),
                     takeover,
                     policy: resources.policy(),
                     ..script
@@ -151,10 +152,23 @@ fn execute(
                 let script = ScriptFile { takeover, ..script };
                 deploy::deploy(&script, &connection, dry_run, reset, change, env).await
             }
-            Command::List { output } => list::list(&connection.registry().await?, output).await,
+            Command::List { output } => {
+                list::list(
+                    &connection.registry().await?,
+                    &connection.config_or_default()?,
+                    output,
+                )
+                .await
+            }
             Command::Pools { output } => list::pools(&connection.registry().await?, output).await,
             Command::Describe { job, output } => {
-                list::describe(&connection.registry().await?, &job.name, output).await
+                list::describe(
+                    &connection.registry().await?,
+                    &connection.config_or_default()?,
+                    &job.name,
+                    output,
+                )
+                .await
             }
             Command::Pause { job } => {
                 deploy::pause(&mut connection.registry().await?, &job.name).await

@@ -139,7 +139,7 @@ async fn run_until(
                 .map_or_else(|| summary(&status), |it| it.to_string());
             progress.set_message(format!("{name}: {text}"));
             progress.tick();
-            announcement.update(&status, running.warnings());
+            announcement.update(&status, &running);
             metrics.send_replace(metrics::Snapshot {
                 ready_at: (status.phase == Phase::Running).then(clock::now),
                 jobs: vec![(name.clone(), status)],
@@ -153,7 +153,7 @@ async fn run_until(
         () = show => {}
     }
     progress.finish_and_clear();
-    announcement.update(&running.status(), running.warnings());
+    announcement.update(&running.status(), &running);
     announcement.close().await;
 
     let status = running.status();

@@ -1,20 +1,23 @@
 //! Makes a job of `thalweg-flow run` visible to `list` and the console. The job does not depend on
 //! it.
 
+use flow_runtime::catalog::stored::Caveats;
 use flow_runtime::job::{Environment, Job, JobStatus, Phase};
+use flow_runtime::runner::RunningJob;
 use flow_state::cluster::ClusterConfig;
 use flow_state::names::status_topic;
-use flow_state::{Error, Result, clock};
+use flow_state::{Error, Result, clock, to_json};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+use super::pace::Pace;
 use super::registry::{REPORT_INTERVAL, Registry, Report, foreground_key, process_name};
 
 /// Reports a job until it is closed. The last report of a process that is killed expires.
 pub(crate) struct Announcement {
     status: watch::Sender<JobStatus>,
-    warnings: watch::Sender<Vec<String>>,
+    warnings: watch::Sender<(Vec<String>, Caveats)>,
     /// None for a job that keeps nothing in a cluster.
     task: Option<JoinHandle<()>>,
 }
@@ -22,11 +25,11 @@ pub(crate) struct Announcement {
 impl Announcement {
     pub(crate) fn start(job: &Job, environment: &Environment) -> Self {
         let (status, updates) = watch::channel(JobStatus::default());
-        let (warnings, warned) = watch::channel(Vec::new());
+        let (warnings, warned) = watch::channel(Default::default());
         let name = job.name.clone();
         let home = job.clone().in_cluster(&environment.cluster);
         let task = home.home(&environment.cluster).map(|home| {
-            let topics = Vec::from_iter(job.topics(&home));
+            let topics = [job.topics(&home), job.input_topics(&home)].map(Vec::from_iter);
             environment.runtime.spawn(async move {
                 if let Err(error) = announce(&home, &name, &topics, updates, warned).await {
                     tracing::error!(
@@ -42,8 +45,8 @@ impl Announcement {
         }
     }
 
-    pub(crate) fn update(&self, status: &JobStatus, warnings: Vec<String>) {
-        self.warnings.send_replace(warnings);
+    pub(crate) fn update(&self, status: &JobStatus, job: &RunningJob) {
+        self.warnings.send_replace((job.warnings(), job.caveats()));
         self.status.send_replace(status.clone());
     }
 
@@ -59,9 +62,9 @@ impl Announcement {
 async fn announce(
     home: &ClusterConfig,
     job: &str,
-    topics: &[String],
+    [topics, inputs]: &[Vec<String>; 2],
     mut updates: watch::Receiver<JobStatus>,
-    warnings: watch::Receiver<Vec<String>>,
+    warnings: watch::Receiver<(Vec<String>, Caveats)>,
 ) -> Result<()> {
     // A job that is refused must not replace the report of the process that owns its name.
     let has_claimed =
@@ -70,7 +73,9 @@ async fn announce(
         return Ok(());
     }
     let (key, worker, mut registry) = (foreground_key(job), process_name(), None);
+    let (mut pace, mut is_urgent) = (Pace::default(), true);
     loop {
+        let (warned, caveats) = warnings.borrow().clone();
         let report = Report {
             worker: worker.clone(),
             revision: 0,
@@ -78,11 +83,18 @@ async fn announce(
             log: Vec::new(),
             leftover: None,
             upgrade: None,
-            warnings: warnings.borrow().clone(),
-            topics: topics.to_vec(),
+            warnings: warned,
+            topics: topics.clone(),
+            inputs: Some(inputs.clone()),
+            caveats,
             status: updates.borrow().clone(),
-        };
+        }
+        .rounded();
+        let is_due = pace.is_due(is_urgent, || report.clone().contents());
         let written = async {
+            if !is_due {
+                return Ok(());
+            }
             let registry = match &mut registry {
                 Some(registry) => registry,
                 empty @ None => {
@@ -91,17 +103,21 @@ async fn announce(
                     empty.insert(connected)
                 }
             };
-            registry.put(status_topic(), &key, &report).await
+            registry
+                .report(&[(key.clone(), Some(to_json(&report)))])
+                .await
         };
         match written.await {
             Ok(()) | Err(Error::Interrupted(_)) => {}
             Err(error) => return Err(error),
         }
         let phase = report.status.phase;
-        let change = updates.wait_for(|status| status.phase != phase);
-        if matches!(timeout(REPORT_INTERVAL, change).await, Ok(Err(_))) {
-            break;
-        }
+        let change = updates
+            .wait_for(|status| status.phase != phase || warnings.borrow().1 != report.caveats);
+        is_urgent = match timeout(REPORT_INTERVAL / 4, change).await {
+            Ok(Err(_)) => break,
+            waited => waited.is_ok(),
+        };
     }
     // The report of a failure stays, for the queries of the job's tables.
     let has_failed = updates.borrow().phase == Phase::Failed;

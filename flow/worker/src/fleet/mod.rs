@@ -1,10 +1,12 @@
 //! Deployed jobs, and the workers that share them through a consumer group.
 
 pub(crate) mod assignor;
-mod dependents;
+pub(crate) mod dependents;
+mod following;
 pub(crate) mod foreground;
 pub(crate) mod history;
 pub(crate) mod metrics;
+mod pace;
 pub(crate) mod proposal;
 pub(crate) mod registry;
 mod reporter;

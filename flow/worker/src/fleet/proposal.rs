@@ -11,7 +11,7 @@ use flow_state::cluster::ClusterConfig;
 use flow_state::names::jobs_topic;
 use flow_state::{Result, clock, secrets};
 
-use super::dependents::broken_reader;
+use super::dependents::Dependents;
 use super::registry::{DeployedPlan, Deployment, Registry};
 use super::requests::{Work, ask};
 
@@ -28,6 +28,7 @@ pub(crate) struct Proposal {
     pub(crate) exists: bool,
     /// Whether there is nothing to store.
     pub(crate) is_unchanged: bool,
+    pub(crate) dependents: Dependents,
     name: String,
     deployed: Option<Deployment>,
     reset: Option<Reset>,
@@ -91,8 +92,9 @@ impl Proposal {
         } else {
             (plan_change(&job, client, cluster)?, None)
         };
-        if let Some(cause) = broken_reader(registry, cluster, &job).await? {
-            plan.refuse(name, &cause);
+        let dependents = Dependents::of(registry, cluster, &job, false).await?;
+        if let Some(cause) = &dependents.obstacle {
+            plan.refuse(name, cause);
         }
         plan.warnings.extend(job.password_warning(&script.text));
         if deployed.is_none() || reset.is_some() {
@@ -108,6 +110,7 @@ impl Proposal {
                 .map(|it| it.changes.clone())
                 .unwrap_or_default(),
             change: flags.clone().identified(),
+            starts_over: false,
             previous: previous.filter(|_| plan.replays || !has_lineage),
             plan: Some(deployed_plan(&plan, &job)),
         };
@@ -116,11 +119,38 @@ impl Proposal {
             is_unchanged: is_unchanged && *flags == ChangeFlags::default(),
             exists: deployed.is_some(),
             name: name.clone(),
+            dependents,
             plan,
             deployment,
             deployed,
             reset,
         })
+    }
+
+    /// Changes the plan, so that the worker computes the job's table again in a new topic. That is
+    /// refused if input has expired.
+    pub(crate) async fn start_over(
+        &mut self,
+        registry: &Registry,
+        cluster: &ClusterConfig,
+    ) -> Result<()> {
+        let (name, deployment) = (&self.name, &mut self.deployment);
+        let mut job = deployment.script.plan_again(name)?;
+        job.takeover.allow_inexact = false;
+        self.plan = Reset::of_view(&job, &registry.client, cluster).await?.plan;
+        job.previous = self
+            .deployed
+            .as_ref()
+            .and_then(|it| it.script.plan_again(name).ok())
+            .map(Arc::new);
+        self.dependents = Dependents::of(registry, cluster, &job, true).await?;
+        if let Some(cause) = &self.dependents.obstacle {
+            self.plan.refuse(name, cause);
+        }
+        (deployment.starts_over, deployment.previous) = (true, None);
+        deployment.plan = Some(deployed_plan(&self.plan, &job));
+        self.is_unchanged = false;
+        Ok(())
     }
 
     /// Says what becomes of the job.

@@ -7,6 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use flow_runtime::catalog::stored::Caveats;
+use flow_runtime::catalog::upkeep;
 use flow_runtime::change::{ChangeFlags, UpgradeStatus};
 use flow_runtime::job::{JobStatus, LogLine, Phase};
 use flow_runtime::script::Script;
@@ -16,12 +18,13 @@ use flow_runtime::state::manifest::Manifest;
 use flow_state::names::{jobs_topic, status_topic};
 use flow_state::{Result, clock, to_json};
 use serde::{Deserialize, Serialize};
-use thalweg_client::{Client, Producer, TopicPartition};
+use thalweg_client::{Batch, Client, Producer, TopicPartition};
+use thalweg_model::compression::Compression;
 
 use super::assignor::Role;
 use super::history::{Event, History};
 
-/// How often a worker reports a job whose phase has not changed.
+/// How often a worker reports a job whose figures change, but not its phase.
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// The worker of a job is considered gone when its last report is this old.
 const REPORT_AGE_MS_MAX: i64 = 15_000;
@@ -31,6 +34,9 @@ pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const SEGMENT_BYTES: usize = 8 << 20;
 /// Scripts can hold passwords, so one that is deleted or replaced is compacted away after an hour.
 const SCRIPT_LAG: (&str, &str) = ("max.compaction.lag.ms", "3600000");
+
+/// Compressed reports take hours to fill a segment, and each command reads all that are not compacted.
+const REPORT_LAG: (&str, &str) = ("max.compaction.lag.ms", "600000");
 
 /// Follows a job's name in the key of the [`Report`]s of `run`.
 pub(crate) const FOREGROUND_SUFFIX: &str = "/run";
@@ -74,6 +80,9 @@ pub(crate) struct Deployment {
     /// The flags of the last deploy.
     #[serde(default)]
     pub(crate) change: ChangeFlags,
+    /// Whether the worker resets the job when it applies those flags.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) starts_over: bool,
     /// The script that runs until `script` has taken over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) previous: Option<Script>,
@@ -119,11 +128,52 @@ pub(crate) struct Report {
     /// The topics that it reads or writes, which `topic delete` checks. A final `*` marks a prefix.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) topics: Vec<String>,
+    /// Those of the topics that it reads. Release 0.5.0 does not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) inputs: Option<Vec<String>>,
+    /// What the readers of its tables are told while it runs.
+    #[serde(default, skip_serializing_if = "Caveats::is_empty")]
+    pub(crate) caveats: Caveats,
     #[serde(flatten)]
     pub(crate) status: JobStatus,
 }
 
 impl Report {
+    /// Rounds the shares of time, whose digits would be most of an idle job's compressed report.
+    pub(super) fn rounded(mut self) -> Self {
+        let of_operators = self
+            .status
+            .operators
+            .iter_mut()
+            .flat_map(|it| [&mut it.busy, &mut it.back_pressure]);
+        for share in of_operators.chain([&mut self.status.back_pressure]) {
+            *share = (*share * 1e3).round() / 1e3;
+        }
+        self
+    }
+
+    /// Returns all that it says, apart from its time.
+    pub(super) fn contents(self) -> Vec<u8> {
+        to_json(&Self {
+            reported_at_ms: 0,
+            ..self
+        })
+    }
+
+    /// Whether the job is known to write a topic.
+    pub(crate) fn writes(&self, topic: &str) -> bool {
+        let matches = |name: &String| {
+            name == topic
+                || name
+                    .strip_suffix('*')
+                    .is_some_and(|it| topic.starts_with(it))
+        };
+        self.inputs
+            .as_ref()
+            .is_some_and(|it| !it.iter().any(matches))
+            && self.topics.iter().any(matches)
+    }
+
     /// Whether a worker is running the job.
     pub(crate) fn is_active(&self) -> bool {
         matches!(
@@ -212,6 +262,22 @@ impl Registry {
         Ok(())
     }
 
+    /// Has the reports compacted sooner, if the worker may ask for that.
+    pub(super) async fn limit_reports(&self) -> Result<()> {
+        let ((key, lag_ms), client) = (REPORT_LAG, &self.client);
+        if flow_kafka::client::is_authorized(
+            client,
+            thalweg_model::acl::Operation::AlterConfigs,
+            status_topic(),
+        )
+        .await?
+            && client.topic_configs(status_topic()).await?.get(key) == Some(&i64::MAX.to_string())
+        {
+            client.set_topic_config(status_topic(), key, lag_ms).await?;
+        }
+        Ok(())
+    }
+
     pub(crate) async fn read(&self, topic: &str) -> Result<CompactedMap> {
         CompactedMap::read(&self.client, TopicPartition::new(topic, 0)).await
     }
@@ -282,6 +348,7 @@ impl Registry {
         }
         if !keep_state {
             changelog::delete(&self.client, name).await?;
+            upkeep::retire(&self.client, name).await?;
         }
         Ok(())
     }
@@ -307,17 +374,33 @@ impl Registry {
         job: &str,
         value: Option<&[u8]>,
     ) -> Result<()> {
+        self.send(compacted::batches(
+            &TopicPartition::new(topic, 0),
+            [(job.as_bytes(), value)],
+        ))
+        .await
+    }
+
+    /// Writes or withdraws several reports in compressed batches.
+    pub(super) async fn report(&mut self, reports: &[(String, Option<Vec<u8>>)]) -> Result<()> {
+        let entries = reports
+            .iter()
+            .map(|(key, value)| (key.as_bytes(), value.as_deref()));
+        let batches = compacted::compressed_batches(
+            &TopicPartition::new(status_topic(), 0),
+            entries,
+            Compression::Gzip,
+        );
+        self.send(batches).await
+    }
+
+    async fn send(&mut self, batches: Vec<(TopicPartition, Batch)>) -> Result<()> {
         // A producer that fails is not put back.
         let mut producer = match self.producer.take() {
             Some(producer) => producer,
             None => Producer::idempotent(Arc::clone(&self.client)).await?,
         };
-        producer
-            .send(compacted::batches(
-                &TopicPartition::new(topic, 0),
-                [(job.as_bytes(), value)],
-            ))
-            .await?;
+        producer.send(batches).await?;
         self.producer = Some(producer);
         Ok(())
     }

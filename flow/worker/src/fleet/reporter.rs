@@ -14,6 +14,9 @@ use super::registry::{Registry, Report, StandbyReport, history_key};
 /// After this time the topic is read anew, because compaction may have removed tombstones.
 const COPY_AGE_MAX: Duration = Duration::from_secs(600);
 
+/// The time in which the reports of one round are collected.
+const LINGER: Duration = Duration::from_millis(10);
+
 /// A report that waits to be written.
 pub(super) enum Update {
     /// A job's name, its report, and the event if that shows a change.
@@ -39,32 +42,35 @@ pub(super) async fn run(registry: Registry, mut queue: mpsc::Receiver<Update>) {
         unwritten: BTreeMap::new(),
         has_warned: false,
     };
-    while let Some(update) = queue.recv().await {
-        match update {
-            Update::Job(job, report, event) => reporter.write_job(&job, &report, event).await,
-            Update::Standby(key, report) => reporter.write_standby(&key, report.as_ref()).await,
-        }
+    while let Some(first) = queue.recv().await {
+        tokio::time::sleep(LINGER).await;
+        let others = std::iter::from_fn(|| queue.try_recv().ok());
+        let updates = std::iter::once(first).chain(others).collect();
+        reporter.write(updates).await;
     }
 }
 
 impl Reporter {
-    async fn write_job(&mut self, job: &str, report: &Report, event: Option<Event>) {
-        if let Some(event) = event {
-            let events = self.unwritten.entry(job.to_owned()).or_default();
-            events.push(event);
+    async fn write(&mut self, updates: Vec<Update>) {
+        let mut reports = Vec::new();
+        for update in updates {
+            match update {
+                Update::Job(job, report, event) => {
+                    if let Some(event) = event {
+                        self.unwritten.entry(job.clone()).or_default().push(event);
+                    }
+                    reports.push((job, Some(to_json(&report))));
+                }
+                Update::Standby(key, report) => reports.push((key, report.as_ref().map(to_json))),
+            }
         }
         // `delete` waits for the last report, so nothing may be written after that.
         self.write_histories().await;
-        if let Err(error) = self.registry.put(status_topic(), job, report).await {
-            tracing::warn!("cannot report the status of job '{job}': {error}");
-        }
-    }
-
-    async fn write_standby(&mut self, key: &str, report: Option<&StandbyReport>) {
-        let value = report.map(to_json);
-        let written = self.registry.write(status_topic(), key, value.as_deref());
-        if let Err(error) = written.await {
-            tracing::warn!("cannot report the status of '{key}': {error}");
+        if let Err(error) = self.registry.report(&reports).await {
+            tracing::warn!(
+                "cannot report the status of job '{}': {error}",
+                reports[0].0
+            );
         }
     }
 

@@ -12,7 +12,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep;
 
 use super::assignor::{Role, Warmth};
-use super::registry::{Deployment, REPORT_INTERVAL, StandbyReport, StandbyStatus, standby_key};
+use super::pace::Pace;
+use super::registry::{Deployment, StandbyReport, StandbyStatus, standby_key};
 use super::reporter::Update;
 
 /// A restore of so many offsets takes a few milliseconds.
@@ -36,7 +37,8 @@ pub(super) struct Standby {
     /// A message makes the thread return its store. Without a sender, the thread closes it.
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<Option<LocalStore>>>,
-    reported: Option<(Role, Instant)>,
+    reported: Option<Role>,
+    pace: Pace,
 }
 
 impl Standby {
@@ -63,6 +65,7 @@ impl Standby {
             stop: Some(stop),
             thread: thread.ok(),
             reported: None,
+            pace: Pace::default(),
         }
     }
 
@@ -107,16 +110,16 @@ impl Standby {
         worker: &str,
         reports: &mpsc::Sender<Update>,
     ) {
-        if let Some((lost, _)) = self.reported.take_if(|(it, _)| Some(*it) != role) {
+        if let Some(lost) = self.reported.take_if(|it| Some(*it) != role) {
             // If the queue is full, the report expires instead.
             let _ = reports.try_send(Update::Standby(standby_key(name, lost), None));
         }
 
-        let is_due = self
-            .reported
-            .is_none_or(|(_, at)| at.elapsed() >= REPORT_INTERVAL);
-        if let Some(role) = role.filter(|_| is_due)
+        if let Some(role) = role
             && let Ok(slot) = reports.try_reserve()
+            && self.pace.is_due(self.reported.is_none(), || {
+                flow_state::to_json(&self.progress.borrow().status)
+            })
         {
             let report = StandbyReport {
                 worker: worker.to_owned(),
@@ -126,7 +129,7 @@ impl Standby {
                 status: self.status(),
             };
             slot.send(Update::Standby(standby_key(name, role), Some(report)));
-            self.reported = Some((role, clock::now()));
+            self.reported = Some(role);
         }
     }
 }

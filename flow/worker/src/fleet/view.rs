@@ -1,13 +1,16 @@
 //! The state of a job, from its deployment and its latest reports.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use flow_runtime::job::Phase;
 use flow_runtime::state::compacted::CompactedMap;
 use flow_state::Result;
+use flow_state::cluster::ClusterConfig;
 use flow_state::names::jobs_topic;
 use serde::Serialize;
 use serde_json::{Value, json};
+use thalweg_client::Client;
 
 use super::assignor::Role;
 use super::registry::{
@@ -29,6 +32,9 @@ pub(crate) struct JobView {
     pub(crate) is_foreground: bool,
     pub(crate) lag: Option<u64>,
     pub(crate) standbys: Vec<StandbyReport>,
+    /// The warnings of a paused job, which has no report.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
     #[serde(flatten)]
     pub(crate) report: Option<Report>,
 }
@@ -103,8 +109,33 @@ impl JobView {
             is_foreground,
             lag: report.as_ref().and_then(|report| report.status.known_lag()),
             standbys: standbys.collect(),
+            warnings: Vec::new(),
             report,
         }))
+    }
+
+    /// Checks the retention of a paused job's tables with the user's rights, since no worker does.
+    pub(crate) async fn check_paused(
+        &mut self,
+        jobs: Option<&CompactedMap>,
+        client: &Arc<Client>,
+        cluster: &ClusterConfig,
+    ) {
+        let deployment = jobs.and_then(|it| it.get::<Deployment>(&self.name).ok()?);
+        if let Some(paused) = deployment.filter(|it| it.is_paused && self.report.is_none())
+            && let Ok(job) = paused.script.plan_again(&self.name)
+        {
+            self.warnings = job
+                .retention_warnings(client, cluster)
+                .await
+                .unwrap_or_default();
+        }
+    }
+
+    pub(crate) fn warnings(&self) -> &[String] {
+        self.report
+            .as_ref()
+            .map_or(&self.warnings, |it| &it.warnings)
     }
 
     pub(crate) fn json(&self) -> Value {

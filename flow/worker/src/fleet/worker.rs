@@ -7,20 +7,24 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use flow_runtime::catalog::stored::Caveats;
+use flow_runtime::catalog::upkeep;
 use flow_runtime::change::UpgradeStatus;
 use flow_runtime::job::{Environment, JobStatus, OperatorLog, Phase, check_name};
 use flow_runtime::runner::{RunningJob, remove_drafts};
 use flow_runtime::state::compacted::CompactedMap;
 use flow_state::names::{jobs_topic, pool};
 use flow_state::{Error, LocalStore, Result, clock, directory};
-use thalweg_client::{ClientError, GroupConfig, MemberState, Membership};
+use thalweg_client::{Client, ClientError, GroupConfig, MemberState, Membership};
 use thalweg_model::ErrorCode;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::assignor::{Assignment, Assignor, Copies, Role, Runnable, Warmth};
+use super::following::{Follower, Following};
 use super::history::Event;
 use super::metrics::Snapshot;
+use super::pace::Pace;
 use super::registry::{Deployment, REPORT_INTERVAL, Registry, Report};
 use super::reporter::{self, Update};
 use super::requests;
@@ -28,9 +32,12 @@ use super::standby::Standby;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 const TICK: Duration = Duration::from_millis(100);
+const IDLE_TICK: Duration = Duration::from_millis(500);
 /// The pause before a failed job runs again. By then a worker that was fenced has learned that the
 /// job is no longer its own.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
+/// How often the tables without a running job are checked.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Reports that wait for the brokers. When the queue is full, a job is reported later.
 const REPORTS_MAX: usize = 256;
 
@@ -54,7 +61,13 @@ struct Task {
     upgrade: Option<UpgradeStatus>,
     log: Arc<OperatorLog>,
     ended: Instant,
-    reported: Option<(Phase, Instant)>,
+    /// What is reported at once when it changes: the phase, the caveats, and whether there is an error.
+    reported: Option<(Phase, Caveats, bool)>,
+    pace: Pace,
+    caveats: Caveats,
+    /// Only a view follows its inputs.
+    following: Option<Following>,
+    inputs: Vec<String>,
     /// The last one in its history.
     event: Option<Event>,
     leftover: Option<String>,
@@ -76,6 +89,7 @@ struct Worker {
     standbys: BTreeMap<String, Standby>,
     copies: watch::Sender<Copies>,
     reports: mpsc::Sender<Update>,
+    follower: Arc<Follower>,
 }
 
 /// Works until `shutdown`, then commits all jobs and leaves the group.
@@ -112,7 +126,13 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
     tracing::info!("worker '{}' is ready", config.id);
     let cluster = config.environment.cluster.clone();
     let server = requests::Server::new(config.id.clone(), Arc::clone(&client), cluster);
+    let mut background = tokio::task::JoinSet::new();
+    background.spawn_on(
+        keep_tables(Arc::clone(&client), deployments.subscribe()),
+        &config.environment.runtime,
+    );
     let mut worker = Worker {
+        follower: Follower::new(Arc::clone(&client), &config.environment, &config.id),
         config,
         deployments: deployments.subscribe(),
         assigned: Assignment::default(),
@@ -163,6 +183,9 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
             _ = ticks.tick() => {}
         }
         worker.reconcile();
+        if worker.is_idle() {
+            ticks.reset_after(IDLE_TICK);
+        }
         if worker.has_warm_target() && !std::mem::replace(&mut worker.has_asked, true) {
             membership.rejoin();
         }
@@ -177,6 +200,20 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
     let _ = timeout(REPORT_INTERVAL, reporter).await;
     membership.leave().await;
     result
+}
+
+/// Keeps the definitions of the pool's tables stored with their topics.
+async fn keep_tables(client: Arc<Client>, deployments: watch::Receiver<Deployments>) {
+    if let Err(error) = Registry::new(Arc::clone(&client)).limit_reports().await {
+        tracing::debug!("cannot limit the age of reports: {error}");
+    }
+    loop {
+        let is_deployed = |job: &str| deployments.borrow().contains_key(job);
+        if let Err(error) = upkeep::reconcile(&client, is_deployed).await {
+            tracing::debug!("cannot check the definitions of tables: {error}");
+        }
+        sleep(UPKEEP_INTERVAL).await;
+    }
 }
 
 /// Follows the jobs topic through outages.
@@ -311,7 +348,7 @@ impl Worker {
 
             let store = promoted.remove(name);
             if self.assigned.jobs.contains(name) {
-                let task = Task::start(name, deployment, environment, store);
+                let task = Task::start(name, deployment, environment, store, &self.follower);
                 self.tasks.insert(name.clone(), task);
             } else if let Some(role) = self.assigned.followed.get(name) {
                 // If the promotion was revoked, the new standby opens this store again.
@@ -321,6 +358,22 @@ impl Worker {
                 self.standbys.insert(name.clone(), standby);
             }
         }
+    }
+
+    /// Whether nothing is starting, stopping or processing rows.
+    fn is_idle(&self) -> bool {
+        let deployments = self.deployments.borrow();
+        let is_current = |name: &str, revision| {
+            deployments
+                .get(name)
+                .is_some_and(|it| it.revision == revision)
+        };
+        self.tasks.iter().all(|(name, it)| {
+            it.pace.is_quiet && self.assigned.jobs.contains(name) && is_current(name, it.revision)
+        }) && self.standbys.iter().all(|(name, it)| {
+            self.assigned.followed.get(name) == Some(&Role::Standby)
+                && is_current(name, it.revision)
+        })
     }
 
     /// Whether the next rebalance can move a job here.
@@ -337,11 +390,14 @@ impl Task {
         deployment: &Deployment,
         environment: &Environment,
         standby: Option<LocalStore>,
+        follower: &Arc<Follower>,
     ) -> Self {
+        let (mut inputs, mut following) = (Vec::new(), None);
         let (mut log, mut leftover, mut topics) = (Arc::default(), None, Vec::new());
         let plan = || {
             let mut job = deployment.script.plan(Some(name))?;
             job.change = deployment.change.clone();
+            job.starts_over = deployment.starts_over;
             job.previous = deployment
                 .previous
                 .as_ref()
@@ -356,6 +412,10 @@ impl Task {
                 log = Arc::clone(&job.operators.log);
                 topics.extend(job.topics(&environment.cluster));
                 leftover = deployment.script.leftover(name);
+                inputs.extend(job.input_topics(&environment.cluster));
+                following = job
+                    .is_view()
+                    .then(|| follower.start(job, deployment, &inputs));
             })
             .and_then(|job| RunningJob::start_from(standby, job, environment.clone()));
         let (running, status) = match started {
@@ -376,6 +436,10 @@ impl Task {
             log,
             ended: clock::now(),
             reported: None,
+            pace: Pace::default(),
+            caveats: Caveats::default(),
+            following,
+            inputs,
             event: None,
             upgrade: None,
             leftover,
@@ -385,13 +449,23 @@ impl Task {
     }
 
     fn update(&mut self, is_wanted: bool) {
+        self.following.take_if(|_| !is_wanted);
         let Some(running) = &self.running else { return };
+        running.set_outdated(
+            self.following
+                .as_ref()
+                .is_some_and(|it| it.obstacle().is_some()),
+        );
         let has_ended = running.has_ended();
         // The status of the previous version must not pass for that of the new one.
         let upgrade = running.upgrade();
         self.status = running.status();
         self.warnings = running.warnings();
+        self.caveats = running.caveats();
         self.upgrade = running.upgrade().or(upgrade);
+        if let Some(following) = &self.following {
+            following.note(&self.status, self.upgrade.as_ref());
+        }
         if has_ended {
             (self.running, self.ended) = (None, clock::now());
         } else if !is_wanted {
@@ -407,35 +481,47 @@ impl Task {
         }
     }
 
+    fn to_report(&self, worker: &str) -> Report {
+        let obstacle = self.following.as_ref().and_then(Following::obstacle);
+        let report = Report {
+            worker: worker.to_owned(),
+            revision: self.revision,
+            reported_at_ms: clock::now_ms(),
+            log: self.log.latest(),
+            leftover: self.leftover.clone(),
+            upgrade: self.upgrade.clone(),
+            caveats: Caveats {
+                is_outdated: obstacle.is_some(),
+                ..self.caveats.clone()
+            },
+            warnings: obstacle.into_iter().chain(self.warnings.clone()).collect(),
+            topics: self.topics.clone(),
+            inputs: Some(self.inputs.clone()),
+            status: self.status.clone(),
+        };
+        report.rounded()
+    }
+
     fn report(&mut self, name: &str, worker: &str, reports: &mpsc::Sender<Update>) {
+        let Ok(slot) = reports.try_reserve() else {
+            return;
+        };
         let phase = self.status.phase;
-        let has_changed = self.reported.is_none_or(|(reported, _)| reported != phase);
-        let is_due = self
-            .reported
-            .is_some_and(|(_, at)| at.elapsed() >= REPORT_INTERVAL);
-        if (has_changed || is_due)
-            && let Ok(slot) = reports.try_reserve()
-        {
+        let has_changed = self.reported.as_ref().is_none_or(|it| it.0 != phase);
+        let now = Some((phase, self.caveats.clone(), self.status.error.is_some()));
+        let mut pace = std::mem::take(&mut self.pace);
+        let is_due = pace.is_due(self.reported != now, || self.to_report(worker).contents());
+        (self.pace, self.reported) = (pace, now);
+        if is_due {
             let is_new =
                 |event: &Event| self.event.as_ref().is_none_or(|last| !last.is_like(event));
             let event = Event::of(&self.status, worker).filter(is_new);
             self.event = event.clone().or(self.event.take());
             slot.send(Update::Job(
                 name.to_owned(),
-                Box::new(Report {
-                    worker: worker.to_owned(),
-                    revision: self.revision,
-                    reported_at_ms: clock::now_ms(),
-                    log: self.log.latest(),
-                    leftover: self.leftover.clone(),
-                    upgrade: self.upgrade.clone(),
-                    warnings: self.warnings.clone(),
-                    topics: self.topics.clone(),
-                    status: self.status.clone(),
-                }),
+                Box::new(self.to_report(worker)),
                 event,
             ));
-            self.reported = Some((phase, clock::now()));
             if has_changed {
                 match &self.status.error {
                     Some(error) => tracing::error!("job '{name}' {phase}: {error}"),

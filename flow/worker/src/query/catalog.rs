@@ -9,32 +9,29 @@ use flow_kafka::table::{lacks_servers, registry};
 use flow_plan::Plan;
 use flow_query::{Catalog, RecordBatch, Table, TableName};
 use flow_runtime::catalog::records::Records;
-use flow_runtime::catalog::sample::Sample;
 use flow_runtime::catalog::{self, JobTableEntry, Rights, TOPICS_SCHEMA, is_internal, lock};
 use flow_runtime::retention::{Losses, expired_inputs};
 use flow_sql::TYPED_SCHEMA;
 use flow_state::cluster::ClusterConfig;
 use flow_state::names::status_topic;
 use flow_state::{Error, Result, clock};
+use thalweg_model::acl::Operation;
 use tokio::sync::OnceCell;
 
 use super::job_states::JobStates;
 use super::job_table::JobTable;
-use super::permissions::require_read;
+use super::notices::{Chain, NOTICE_TIMEOUT, RecentReports};
+use super::permissions::{allows, require_read};
 use super::row_store::LazyStore;
-use super::topic_table::TopicTable;
+use super::topic_table::{Learned, TopicTable};
 
 /// How long queries may miss that a job has changed its tables.
 const LISTING_AGE_MAX: Duration = Duration::from_secs(1);
-/// How long a query waits for the states of jobs, before it goes without notices.
-const STATES_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause after those could not be read, as without the ACLs.
-const STATES_RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// A topic or a job's table, with what queries have cached of it.
 #[derive(Clone)]
 enum Entry {
-    Topic(Arc<Mutex<Sample>>),
+    Topic(Arc<Learned>),
     Job(JobTableEntry, Arc<OnceCell<Arc<JobTable>>>),
 }
 
@@ -56,8 +53,9 @@ pub(super) struct ClusterCatalog {
     records: OnceCell<Arc<Records>>,
     store: Arc<LazyStore>,
     listing: Mutex<Listing>,
-    /// The states of jobs if they could be read, and when to read them again.
-    states: tokio::sync::Mutex<(Option<JobStates>, Option<Instant>)>,
+    reports: RecentReports,
+    /// The worker's own catalog, whose reports tell a user without a right on them of a lost worker.
+    of_worker: Option<Arc<Self>>,
     losses: Losses,
     /// The recent results of `losses`, by topic, so that a burst of lookups asks the brokers once.
     loss_notices: Mutex<BTreeMap<String, (Instant, Option<String>)>>,
@@ -72,7 +70,8 @@ impl ClusterCatalog {
             records: OnceCell::new(),
             store: LazyStore::new(store_bytes),
             listing: Mutex::default(),
-            states: Default::default(),
+            reports: RecentReports::default(),
+            of_worker: None,
             losses: Losses::default(),
             loss_notices: Mutex::default(),
         }
@@ -80,9 +79,10 @@ impl ClusterCatalog {
 
     /// Returns a catalog that reads with other credentials. It shares only the memory of the store,
     /// and caches no records.
-    pub(super) fn for_user(&self, cluster: ClusterConfig) -> Self {
+    pub(super) fn for_user(self: &Arc<Self>, cluster: ClusterConfig) -> Self {
         Self {
             checks_rights: true,
+            of_worker: Some(Arc::clone(self)),
             store: Arc::clone(&self.store),
             ..Self::new(cluster, 0, 0)
         }
@@ -92,59 +92,67 @@ impl ClusterCatalog {
     pub(super) fn expire(&self) {
         let mut listing = lock(&self.listing);
         (listing.read_at, listing.expired_at) = (None, Some(clock::now()));
-        if let Ok(mut states) = self.states.try_lock() {
-            states.1 = None;
-        }
+        self.reports.expire();
     }
 
-    /// Returns a notice for each stopped job that writes a selected table.
-    async fn notices_where(
+    /// Returns the notices about the jobs on which a topic depends. It `is_table` unless it has events.
+    async fn notices_of_topic(
         &self,
         rights: Option<&Rights>,
-        is_selected: impl Fn(&JobTableEntry) -> bool,
-    ) -> Vec<String> {
-        let tables =
+        topic: &str,
+        table: &str,
+        is_table: bool,
+    ) -> Result<Vec<String>> {
+        let client = &self.records().await?.client;
+        if rights.is_some_and(|it| !it.topics.contains(topic))
+            || (self.checks_rights && !allows(client, Operation::Read, topic).await?)
+        {
+            return Ok(Vec::new());
+        }
+        let writers =
             Vec::from_iter(
                 lock(&self.listing)
                     .entries
                     .values()
                     .filter_map(|entry| match entry {
-                        Entry::Job(table, _)
-                            if !table.is_standalone
-                                && is_selected(table)
-                                && rights.is_none_or(|it| it.allow(table)) =>
+                        Entry::Job(it, _)
+                            if !it.is_standalone && it.published.topic() == Some(topic) =>
                         {
-                            Some((table.job.clone(), table.name.clone()))
+                            Some(it.job.clone())
                         }
-                        _ => None,
+                        Entry::Job(..) | Entry::Topic(_) => None,
                     }),
             );
-        if tables.is_empty() {
-            return Vec::new();
+        let chain = Chain::read(client, topic, writers).await?;
+        if !chain.has_writer() && !is_table {
+            return Ok(Vec::new());
         }
+        let mut reports = self.reports.get(client, !chain.is_stored).await;
+        let shows_causes =
+            reports.is_some() && rights.is_none_or(|it| it.topics.contains(status_topic()));
+        if let Some(worker) = self.of_worker.as_ref().filter(|_| reports.is_none()) {
+            reports = worker
+                .reports
+                .get(&worker.records().await?.client, !chain.is_stored)
+                .await;
+        }
+        Ok(chain.notices(table, reports.as_deref(), shows_causes))
+    }
 
-        let (states, due) = &mut *self.states.lock().await;
-        if due.is_none_or(|at| at <= clock::now()) {
-            let read =
-                async { JobStates::read(&self.records().await?.client, states.take()).await };
-            *states = tokio::time::timeout(STATES_TIMEOUT, read)
-                .await
-                .ok()
-                .and_then(Result::ok);
-            *due = Some(
-                clock::now()
-                    + if states.is_some() {
-                        LISTING_AGE_MAX
-                    } else {
-                        STATES_RETRY_PAUSE
-                    },
-            );
-        }
-        let shows_cause = rights.is_none_or(|it| it.topics.contains(status_topic()));
-        tables
-            .iter()
-            .filter_map(|(job, table)| states.as_ref()?.notice(job, table, shows_cause))
-            .collect()
+    /// As [`Self::notices_of_topic`]. A table whose state is unknown must not pass for current.
+    async fn notices_or_doubt(
+        &self,
+        rights: Option<&Rights>,
+        topic: &str,
+        table: &str,
+        is_table: bool,
+    ) -> Vec<String> {
+        let notices = self.notices_of_topic(rights, topic, table, is_table).await;
+        notices.unwrap_or_else(|error| {
+            vec![format!(
+                "cannot find out whether table `{table}` is current: {error}"
+            )]
+        })
     }
 
     async fn loss_of_topic(&self, topic: &str) -> Option<String> {
@@ -175,11 +183,11 @@ impl ClusterCatalog {
                     .await
             }
             Entry::Topic(_) if name.schema == TOPICS_SCHEMA => None,
-            Entry::Topic(sample) => {
+            Entry::Topic(learned) => {
                 let (topic, records) = (&name.name, self.records().await.ok()?);
                 let notice = self.loss_of_topic(topic).await?;
                 let table =
-                    TopicTable::open(records, &self.cluster, topic, sample, rights, &self.store);
+                    TopicTable::open(records, &self.cluster, topic, learned, rights, &self.store);
                 let table = table.await.ok()?;
                 // A table without any record left has no columns.
                 let is_gone = name.schema == TYPED_SCHEMA && table.typed().is_none();
@@ -189,13 +197,14 @@ impl ClusterCatalog {
     }
 
     async fn notices_of_table(&self, rights: Option<&Rights>, name: &TableName) -> Vec<String> {
+        let topic = match lock(&self.listing).entries.get(name) {
+            Some(Entry::Job(table, _)) => table.published.topic().unwrap_or_default().to_owned(),
+            Some(Entry::Topic(_)) | None => name.name.clone(),
+        };
         let mut notices = self
-            .notices_where(rights, |table| match name.is_topic {
-                true => table.published.topic() == Some(&name.name),
-                false => table.job == name.schema && table.name == name.name,
-            })
+            .notices_or_doubt(rights, &topic, &name.name, name.schema == TYPED_SCHEMA)
             .await;
-        let loss = tokio::time::timeout(STATES_TIMEOUT, self.loss_of_table(rights, name));
+        let loss = tokio::time::timeout(NOTICE_TIMEOUT, self.loss_of_table(rights, name));
         notices.extend(loss.await.ok().flatten());
         notices
     }
@@ -215,14 +224,10 @@ impl ClusterCatalog {
         if topics.is_empty() || self.list(true).await.is_err() {
             return Vec::new();
         }
-        let mut notices = self
-            .notices_where(rights, |table| {
-                table
-                    .published
-                    .topic()
-                    .is_some_and(|it| topics.contains(&it))
-            })
-            .await;
+        let mut notices = Vec::new();
+        for topic in std::collections::BTreeSet::from_iter(topics) {
+            notices.extend(self.notices_or_doubt(rights, topic, topic, false).await);
+        }
         if let Ok(records) = self.records().await {
             notices.extend(expired_inputs(plan, &records.client, &self.cluster).await);
         }
@@ -241,7 +246,7 @@ impl ClusterCatalog {
 
     async fn refresh(&self) -> Result<()> {
         let started = clock::now();
-        let (topics, tables) = catalog::list(&self.records().await?.client).await?;
+        let (topics, tables) = catalog::readable(&self.records().await?.client).await?;
         let topics = topics.into_iter().map(|name| {
             let schema = TOPICS_SCHEMA.to_owned();
             let name = TableName {
@@ -286,6 +291,7 @@ impl ClusterCatalog {
                 &self.cluster,
                 None,
             ),
+            entry.published.source_types.clone(),
             self.records().await?,
             Arc::clone(store),
         )?;
@@ -324,9 +330,11 @@ impl Catalog for ClusterCatalog {
     }
 
     async fn jobs(&self) -> flow_query::Result<RecordBatch> {
-        JobStates::read(&self.records().await?.client, None)
+        let client = &self.records().await?.client;
+        JobStates::read(client, None)
             .await?
-            .table()
+            .table(client, &self.cluster)
+            .await
     }
 }
 
@@ -380,12 +388,12 @@ impl ClusterCatalog {
         rights: Option<&Rights>,
     ) -> flow_query::Result<Arc<dyn Table>> {
         match entry.ok_or_else(|| Error::from(format!("table `{name}` was deleted")))? {
-            Entry::Topic(sample) => {
+            Entry::Topic(learned) => {
                 let table = TopicTable::open(
                     self.records().await?,
                     &self.cluster,
                     name,
-                    sample,
+                    learned,
                     rights,
                     &self.store,
                 );

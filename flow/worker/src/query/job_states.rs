@@ -1,19 +1,21 @@
 //! The states of jobs as queries show them: in `SHOW JOBS`, and in a notice about stale rows.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use flow_model::{DataType, Field, Value};
 use flow_query::RecordBatch;
 use flow_runtime::job::Phase;
 use flow_runtime::state::compacted::CompactedMap;
+use flow_state::cluster::ClusterConfig;
 use flow_state::names::{jobs_topic, status_topic};
 use flow_state::{Result, clock};
 use thalweg_client::Client;
 
 use crate::fleet::history::{Event, History};
 use crate::fleet::registry::{
-    Deployment, Registry, Report, foreground_key, history_key, is_denial,
+    Deployment, FOREGROUND_SUFFIX, Registry, Report, foreground_key, history_key, is_denial,
 };
 use crate::fleet::view::JobView;
 
@@ -28,6 +30,7 @@ pub(super) struct JobStates {
     jobs: Result<CompactedMap>,
     reports: CompactedMap,
     read_at: Instant,
+    latest: OnceLock<BTreeMap<String, Report>>,
 }
 
 /// Returns the copy of a topic with what was added since.
@@ -59,6 +62,7 @@ impl JobStates {
             jobs: catch_up(&registry, jobs_topic(), jobs.and_then(Result::ok)).await,
             reports: catch_up(&registry, status_topic(), reports).await?,
             read_at,
+            latest: OnceLock::new(),
         })
     }
 
@@ -84,8 +88,36 @@ impl JobStates {
         seen.pop().or(deployment.changes.0.pop())
     }
 
-    /// Returns the notice for a table of a job that does not run as it should.
-    pub(super) fn notice(&self, job: &str, table: &str, shows_cause: bool) -> Option<String> {
+    /// Returns the latest report of each job.
+    pub(super) fn reports(&self) -> &BTreeMap<String, Report> {
+        self.latest.get_or_init(|| {
+            let mut latest = BTreeMap::<_, Report>::new();
+            for key in self.reports.keys() {
+                let job = key.strip_suffix(FOREGROUND_SUFFIX).unwrap_or(key);
+                if !job.contains('/')
+                    && let Ok(Some(report)) = self.reports.get::<Report>(key)
+                    && latest
+                        .get(job)
+                        .is_none_or(|it| it.reported_at_ms < report.reported_at_ms)
+                {
+                    latest.insert(job.to_owned(), report);
+                }
+            }
+            latest
+        })
+    }
+
+    /// Returns the latest report of a job.
+    pub(super) fn report(&self, job: &str) -> Option<Report> {
+        let both = [job.to_owned(), foreground_key(job)]
+            .map(|key| self.reports.get::<Report>(&key).ok().flatten());
+        both.into_iter()
+            .flatten()
+            .max_by_key(|it| it.reported_at_ms)
+    }
+
+    /// Says how a job has stopped, and with which event.
+    pub(super) fn stop(&self, job: &str) -> Option<(&'static str, Event)> {
         let foreground = self.reports.get::<Report>(&foreground_key(job)).ok()?;
         let mut event = match (foreground, self.last_event(job)) {
             (Some(report), _) if report.is_active() => return None,
@@ -110,19 +142,15 @@ impl JobStates {
             }
             _ => return None,
         };
-        let cause = event
-            .error
-            .filter(|_| shows_cause)
-            .map(|it| format!(": {it}"));
-        Some(format!(
-            "job '{job}' {state}, so table `{table}` has not been updated since {}{}",
-            clock::format_ms(event.at_ms),
-            cause.unwrap_or_default()
-        ))
+        Some((state, event))
     }
 
     /// Returns the result of `SHOW JOBS`.
-    pub(super) fn table(&self) -> flow_query::Result<RecordBatch> {
+    pub(super) async fn table(
+        &self,
+        client: &Arc<Client>,
+        cluster: &ClusterConfig,
+    ) -> flow_query::Result<RecordBatch> {
         let fields = [
             ("name", DataType::String),
             ("state", DataType::String),
@@ -136,11 +164,15 @@ impl JobStates {
             Err(error) if !is_denial(error) => return Err(flow_query::Error::unreadable(error)),
             jobs => jobs.as_ref().ok(),
         };
-        let rows = JobView::all(jobs, &self.reports).into_iter().map(|view| {
+        let mut views = JobView::all(jobs, &self.reports);
+        for view in &mut views {
+            view.check_paused(jobs, client, cluster).await;
+        }
+        let rows = views.into_iter().map(|view| {
             let event = self
                 .last_event(&view.name)
                 .filter(|it| it.event == view.state);
-            let warnings = view.report.as_ref().map(|it| it.warnings.join("\n"));
+            let warnings = Some(view.warnings().join("\n"));
             let (worker, error) = view.report.map(|it| (it.worker, it.status.error)).unzip();
             vec![
                 view.name.into(),

@@ -8,7 +8,9 @@ mod cluster_users;
 mod console;
 mod job_states;
 mod job_table;
+mod key_ranges;
 pub(crate) mod listeners;
+mod notices;
 mod outdated;
 mod permissions;
 mod postgres_writer;
@@ -38,7 +40,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Args, Clone, Copy)]
 pub(crate) struct QueryMemory {
     /// The memory limit that all queries of this process share.
-    #[arg(long = "query-memory", value_name = "SIZE", env = "THALWEG_FLOW_QUERY_MEMORY", default_value = "256MB", value_parser = memory_limit)]
+    #[arg(long = "query-memory", value_name = "SIZE", env = "THALWEG_FLOW_QUERY_MEMORY", default_value = crate::container::QUERY_MEMORY.as_str(), value_parser = memory_limit)]
     bytes: usize,
 }
 

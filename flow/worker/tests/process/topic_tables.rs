@@ -495,6 +495,22 @@ fn a_table_is_never_confused_with_a_part_or_the_history_of_its_rows() {
     cluster.becomes("SELECT sum(n) AS n FROM c", "n\n3\n");
 
     cluster.flow("delete c").succeeds();
+    let mut total = cluster.sql("SELECT sum(n) AS n FROM c");
+    assert_eq!((total.exit_code(), &*total.stdout()), (Some(0), "n\n3\n"));
+    assert!(total.stderr().contains("job 'c' was deleted"));
+    // Other brokers have no definition.
+    let (broker, removed) = (
+        &cluster.broker,
+        [("definition".to_owned(), String::new())].into(),
+    );
+    broker
+        .runtime
+        .block_on(
+            broker
+                .client
+                .set_table_entries(&[("c".to_owned(), removed)].into()),
+        )
+        .unwrap();
     for sql in ["SELECT sum(n) FROM c", "CREATE TABLE d AS SELECT n FROM c"] {
         cluster.sql(sql).fails_with("holds the changes of a table");
     }

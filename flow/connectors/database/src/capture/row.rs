@@ -78,8 +78,8 @@ pub struct Image {
     pub(crate) key: Key,
     /// The rows whose deletion cascades to this one.
     pub(crate) parents: Vec<Parent>,
-    /// The header with the types of the columns, for a consumer of all columns.
-    pub(crate) types: Option<Arc<str>>,
+    /// The definition of its table, for a consumer of all columns.
+    pub(crate) definition: Option<Arc<flow_connector_api::source_host::CapturedTable>>,
 }
 
 impl Image {
@@ -89,7 +89,7 @@ impl Image {
             unknown: Vec::new(),
             key: Key::new(),
             parents: Vec::new(),
-            types: None,
+            definition: None,
         }
     }
 

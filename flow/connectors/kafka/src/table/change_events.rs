@@ -15,9 +15,9 @@ use thalweg_model::batch::Record;
 use super::decoder::{Decoded, Entry, RecordDecoder, metadata_value};
 use super::layout::{Layout, Metadata};
 use super::rows::for_each_batch;
-use crate::client::{is_same_table, key_columns};
+use crate::reconcile::{is_same_table, key_columns};
 
-const UNUSABLE_TOMBSTONE: &str = "a tombstone follows no deletion, so compaction may have removed \
+pub(super) const UNUSABLE_TOMBSTONE: &str = "a tombstone follows no deletion, so compaction may have removed \
     one; to apply it, the topic must have one table, whose PRIMARY KEY is in the record's key";
 
 /// What the checkpoint of a partition keeps of its events.
@@ -256,7 +256,7 @@ impl ChangeReader {
     }
 
     /// Whether rows are left that the table's key cannot tell apart, as after its column was renamed.
-    /// The answer holds only if all records were in one partition.
+    /// The answer does not hold after a `TRUNCATE` of several partitions.
     #[doc(hidden)]
     pub fn has_rows_of_former_key(&self) -> bool {
         !self.former_keys.is_empty()

@@ -61,7 +61,7 @@ pub(super) async fn check(job: &Job, cluster: &ClusterConfig) -> Result<Resource
 /// Refuses to send dead letters or schemas to the topic of another table.
 pub(super) async fn check_side_effects(job: &Job, client: &Arc<Client>) -> Result<()> {
     for topic in side_effects(job) {
-        let (_, tables) = catalog::list(client).await?;
+        let (_, tables) = catalog::readable(client).await?;
         let mut others = tables
             .iter()
             .filter(|it| it.job != job.name && it.published.owns_topic());

@@ -9,9 +9,11 @@ use flow_plan::Plan;
 use flow_runtime::change::ChangeFlags;
 use flow_runtime::job::{Job, Phase, legal_name};
 use flow_runtime::script::Purpose;
+use flow_runtime::state::compacted::CompactedMap;
 use flow_sql::NewJob;
 use flow_state::names::{jobs_topic, program, status_topic};
 use flow_state::{Result, clock};
+use thalweg_model::acl::Operation;
 
 use super::needs::DEPLOY_JOB;
 use super::own_topics::resources;
@@ -77,21 +79,28 @@ impl Change {
         let has_outdated_rows = owner
             .as_ref()
             .is_some_and(|it| changes_appended_rows(&it.plan, &job.plan));
-        let obstacle = if proposal.plan.needs_new_table {
-            Some("would get another key, type or kind of change")
-        } else {
-            (new.is_view && has_outdated_rows).then_some("is append-only")
-        };
-        if let Some(cause) = obstacle.filter(|_| owner.is_some()) {
-            return Err(format!("`{table}` {cause}, so the new rows cannot replace those in its topic; create the new query under another name, \
-                or use DROP TABLE first if its readers may see it incomplete for a while").into());
+        let starts_over = owner.is_some()
+            && (proposal.plan.needs_new_table || (new.is_view && has_outdated_rows));
+        if starts_over && new.is_view {
+            let topic = job.plan.sinks[0].table.options.required("topic")?;
+            self.authorize(Needs::of(DEPLOY_JOB, name).topic(&[Operation::Delete], topic))
+                .await?;
+            proposal.start_over(&registry, cluster).await?;
+        } else if starts_over {
+            let causes = proposal.plan.refusal.unwrap_or_default();
+            let cause = causes
+                .lines()
+                .find_map(|it| it.strip_prefix("- ")?.split_once(" has changed, so"))
+                .map_or("the kind of its rows", |it| it.0);
+            return Err(format!("{cause} would change, so the new rows cannot replace those in its topic; CREATE OR REPLACE MATERIALIZED VIEW \
+                computes `{table}` and the views on top of it again. Otherwise create the new query under another name, or use DROP TABLE first").into());
         }
         match proposal.plan.refusal.take() {
             Some(refusal) if refusal.contains(" --") => {
                 return Err(format!("{refusal}\nTo pass a flag, save the statement as {name}.sql, and run `{} deploy {name}.sql`", program()).into());
             }
             Some(refusal) => return Err(refusal.into()),
-            None if has_outdated_rows => proposal.plan.warnings.push(format!(
+            None if has_outdated_rows && !starts_over => proposal.plan.warnings.push(format!(
                 "`{table}` is append-only, so it keeps the rows of the previous query; DROP TABLE and CREATE TABLE compute all rows again"
             )),
             None => {}
@@ -107,6 +116,7 @@ impl Change {
             .iter()
             .for_each(|it| self.notice(format!("warning: {it}")));
 
+        let views = std::mem::take(&mut proposal.dependents.views);
         if proposal.is_unchanged {
             self.notice(format!("job '{name}' is unchanged"));
         } else {
@@ -120,9 +130,42 @@ impl Change {
                 }
             ));
         }
-        self.await_start(&registry, name, owner.is_some())
-            .await
-            .map(|()| tag)
+        if self.await_start(&registry, name, owner.is_some()).await? {
+            for (view, revision) in views {
+                self.await_rebuild(&registry, &view, revision).await?;
+            }
+        }
+        Ok(tag)
+    }
+
+    /// Waits until the worker of a view has replaced this revision, and computed the view again.
+    async fn await_rebuild(&self, registry: &Registry, view: &str, revision: i64) -> Result<()> {
+        let (mut jobs, mut reports) = (
+            registry.read(jobs_topic()).await?,
+            registry.read(status_topic()).await?,
+        );
+        let started = clock::now();
+        while jobs
+            .get::<Deployment>(view)?
+            .is_some_and(|it| it.revision == revision)
+        {
+            let refusal = reports
+                .get::<Report>(view)?
+                .filter(|it| it.caveats.is_outdated);
+            if refusal.is_some() || started.elapsed() > START_TIMEOUT || self.messages.is_closed() {
+                let cause = refusal.map_or_else(
+                    || "it has not followed the change yet".to_owned(),
+                    |it| it.warnings.join("\n"),
+                );
+                self.notice(format!("warning: job '{view}': {cause}"));
+                return Ok(());
+            }
+            advance([&mut jobs, &mut reports]).await?;
+        }
+        if self.await_start(registry, view, false).await? {
+            self.notice(format!("job '{view}' rebuilt"));
+        }
+        Ok(())
     }
 
     /// Plans the change. That connects to the job's tables, so the client's rights come first.
@@ -137,6 +180,11 @@ impl Change {
         let mut job = script.resolve(Some(name), Purpose::DEPLOY, None, || {
             Ok(Arc::clone(catalog))
         })?;
+        if new.replaces
+            && let Some(current) = script.with_current_inputs(&job, catalog, Some(""))?
+        {
+            (job, script) = (current.plan_again(name)?, current);
+        }
         job.check_deployable(&script.file)?;
         // `OR REPLACE` is the consent to give up the state of the previous query.
         job.change = ChangeFlags {
@@ -165,44 +213,69 @@ impl Change {
         Ok((job, proposal))
     }
 
-    /// Waits until a worker runs the deployed version, so that the next statement finds its table.
-    async fn await_start(&self, registry: &Registry, name: &str, is_replaced: bool) -> Result<()> {
-        let deployment: Option<Deployment> = registry.read(jobs_topic()).await?.get(name)?;
-        let Some(deployment) = deployment.filter(|it| !it.is_paused) else {
-            self.notice(format!(
-                "it stays paused; `{} resume {name}` starts it",
-                program()
-            ));
-            return Ok(());
-        };
-        let mut reports = registry.read(status_topic()).await?;
-        let mut progressed = clock::now();
+    /// Waits until a worker has computed the table of the deployed version, so that the next statement
+    /// finds all its rows. Returns whether that has happened.
+    async fn await_start(
+        &self,
+        registry: &Registry,
+        name: &str,
+        is_replaced: bool,
+    ) -> Result<bool> {
+        let (mut jobs, mut reports) = (
+            registry.read(jobs_topic()).await?,
+            registry.read(status_topic()).await?,
+        );
+        let (mut progressed, mut progress, mut is_running) = (clock::now(), 0, false);
         while !self.messages.is_closed() {
+            let Some(deployment) = jobs.get::<Deployment>(name)?.filter(|it| !it.is_paused) else {
+                self.notice(format!(
+                    "it stays paused; `{} resume {name}` starts it",
+                    program()
+                ));
+                break;
+            };
             let report = reports.get::<Report>(name)?;
             let is_active = report.as_ref().is_some_and(Report::is_active);
+            let is_due = is_active && progressed.elapsed() > PROGRESS_INTERVAL;
             if let Some(Report {
-                status, upgrade, ..
+                status,
+                upgrade,
+                caveats,
+                ..
             }) = report.filter(|it| it.revision == deployment.revision)
             {
-                match (upgrade, status.phase) {
-                    (Some(upgrade), _) if upgrade.error.is_some() => {
+                is_running = upgrade.is_none() && status.phase == Phase::Running;
+                match (upgrade, status.phase, status.error) {
+                    (Some(upgrade), ..) if upgrade.error.is_some() => {
                         return Err(format!("the change of job '{name}' has {upgrade}\nReplace the table again, or withdraw the change with `{} cancel {name}`", program()).into());
                     }
-                    (Some(upgrade), _) if is_active && progressed.elapsed() > PROGRESS_INTERVAL => {
+                    (Some(upgrade), ..) if is_due => {
                         progressed = clock::now();
                         self.notice(upgrade.to_string());
                     }
-                    (None, Phase::Running | Phase::Finished) => break,
-                    (None, Phase::Failed) => {
-                        let failure = format!(
-                            "job '{name}' has failed: {}",
-                            status.error.unwrap_or_default()
-                        );
+                    (None, Phase::Running | Phase::Failed, Some(error)) => {
+                        let state = if is_running {
+                            "is stopped by an error"
+                        } else {
+                            "has failed"
+                        };
+                        let failure = format!("job '{name}' {state}: {error}");
                         if is_replaced {
                             return Err(failure.into());
                         }
                         self.notice(format!("warning: {failure}"));
                         break;
+                    }
+                    (None, Phase::Running | Phase::Finished, _)
+                        if caveats.incomplete.is_none() || !is_running =>
+                    {
+                        return Ok(true);
+                    }
+                    (None, Phase::Running, _)
+                        if is_due && status.rows_in + status.commits != progress =>
+                    {
+                        (progressed, progress) = (clock::now(), status.rows_in + status.commits);
+                        self.notice(format!("{} rows read", status.rows_in));
                     }
                     _ => {}
                 }
@@ -214,14 +287,28 @@ impl Change {
                     ASSIGNMENT_TIMEOUT
                 }
             {
-                self.notice(format!("its table does not exist in this version until a worker has started it; `{} describe {name}` shows its state", program()));
+                let state = if is_running {
+                    "is incomplete"
+                } else {
+                    "does not exist in this version until a worker has started it"
+                };
+                self.notice(format!(
+                    "its table {state}; `{} describe {name}` shows its state",
+                    program()
+                ));
                 break;
             }
-            tokio::time::timeout(POLL_INTERVAL, reports.advance())
-                .await
-                .ok()
-                .transpose()?;
+            advance([&mut jobs, &mut reports]).await?;
         }
-        Ok(())
+        Ok(false)
+    }
+}
+
+/// Waits a moment for new records in either topic.
+async fn advance([jobs, reports]: [&mut CompactedMap; 2]) -> Result<()> {
+    tokio::select! {
+        read = jobs.advance() => read.map(drop),
+        read = reports.advance() => read.map(drop),
+        () = tokio::time::sleep(POLL_INTERVAL) => Ok(()),
     }
 }

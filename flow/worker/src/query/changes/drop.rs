@@ -10,6 +10,13 @@ use thalweg_model::acl::Operation;
 
 use super::usage::Deployed;
 use super::{Change, Needs};
+use crate::fleet::registry::Registry;
+
+fn kept(topic: &str) -> String {
+    format!(
+        "there is no record that SQL has created topic '{topic}', so DROP keeps it; `thalweg topic delete {topic}` deletes it"
+    )
+}
 
 impl Change {
     pub(super) async fn drop_table(&self, dropped: DroppedTable) -> Result<&'static str> {
@@ -53,9 +60,6 @@ impl Change {
             Some(found) => CreatedTopic::find(&registry.client, found).await?,
             None => None,
         };
-        let kept = format!(
-            "there is no record that SQL has created topic '{topic}', so DROP keeps it; `thalweg topic delete {topic}` deletes it"
-        );
         match (&owner, &found, &created) {
             (Some(owner), ..) => owner.check_is_only_output()?,
             (None, None, _) if dropped.if_exists => {
@@ -63,16 +67,51 @@ impl Change {
                 return Ok(tag);
             }
             (None, None, _) => return Err(format!("table `{name}` does not exist").into()),
-            (None, Some(_), None) => return Err(kept.into()),
+            (None, Some(_), None) => return Err(kept(topic).into()),
             (None, _, Some(created)) if dropped.is_view && created.table.is_some() => {
                 return Err(format!("`{name}` is not a materialized view; use DROP TABLE").into());
             }
             (None, _, Some(_)) => {}
         }
-        deployed
-            .check_unused(&registry, cluster, topic, job)
-            .await?;
 
+        // Nothing is deleted unless all of it may be.
+        let views = if dropped.cascades {
+            deployed.views_of(topic, cluster)
+        } else {
+            Vec::new()
+        };
+        for (view, topic) in &views {
+            self.authorize(
+                Needs::of("DropTable", view)
+                    .topic(&[Operation::Delete], topic)
+                    .deletion(view),
+            )
+            .await?;
+        }
+        let all = views
+            .iter()
+            .map(|(view, topic)| (Some(view.as_str()), topic.as_str()));
+        let all = Vec::from_iter(all.chain([(job, topic)]));
+        let jobs = Vec::from_iter(all.iter().filter_map(|it| it.0));
+        for (_, topic) in &all {
+            deployed
+                .check_unused(&registry, cluster, topic, &jobs)
+                .await?;
+        }
+        for (job, topic) in all {
+            self.delete(&mut registry, &deployed, job, topic).await?;
+        }
+        Ok(tag)
+    }
+
+    async fn delete(
+        &self,
+        registry: &mut Registry,
+        deployed: &Deployed,
+        job: Option<&str>,
+        topic: &str,
+    ) -> Result<()> {
+        let cluster = &self.shared.catalog.cluster;
         if let Some(job) = job {
             if let Some(leftover) = deployed.leftover(job) {
                 self.notice(format!("warning: {leftover}"));
@@ -87,9 +126,9 @@ impl Change {
                     created.delete(&registry.client, cluster).await?;
                     self.notice(format!("topic '{topic}' deleted"));
                 }
-                None => self.notice(kept),
+                None => self.notice(kept(topic)),
             }
         }
-        Ok(tag)
+        Ok(())
     }
 }

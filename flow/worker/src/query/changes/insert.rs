@@ -43,7 +43,7 @@ impl Change {
 
         if !rows.is_declared {
             let topic = job.plan.sinks[0].table.options.required("topic")?;
-            let (_, tables) = catalog::list(self.shared.catalog.client().await?).await?;
+            let (_, tables) = catalog::readable(self.shared.catalog.client().await?).await?;
             let mut results = tables
                 .iter()
                 .filter(|it| !it.is_standalone && it.published.owns_topic());

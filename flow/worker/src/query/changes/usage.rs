@@ -82,21 +82,52 @@ impl Deployed {
         })
     }
 
-    /// Refuses to delete a topic that a job other than `owner` reads or writes.
+    /// Returns the jobs that only compute a table from this topic, directly or not. Each comes before
+    /// its inputs, and has its topic.
+    pub(super) fn views_of(&self, topic: &str, cluster: &ClusterConfig) -> Vec<(String, String)> {
+        let mut views = Vec::new();
+        self.add_views(topic, cluster, &mut vec![topic.to_owned()], &mut views);
+        views
+    }
+
+    fn add_views(
+        &self,
+        topic: &str,
+        cluster: &ClusterConfig,
+        seen: &mut Vec<String>,
+        views: &mut Vec<(String, String)>,
+    ) {
+        for job in self.mentioning(topic) {
+            if job.is_view()
+                && job.input_topics(cluster).contains(topic)
+                && kafka::lacks_servers(&job.plan.sinks[0].table.options)
+                && let Some(own) = job.plan.sinks[0].table.options.get("topic")
+                && !seen.iter().any(|it| it == own)
+            {
+                seen.push(own.to_owned());
+                self.add_views(own, cluster, seen, views);
+                views.push((job.name.clone(), own.to_owned()));
+            }
+        }
+    }
+
+    /// Refuses to delete a topic that a job reads or writes, unless that job is `dropped` too.
     pub(super) async fn check_unused(
         &self,
         registry: &Registry,
         cluster: &ClusterConfig,
         topic: &str,
-        owner: Option<&str>,
+        dropped: &[&str],
     ) -> Result<()> {
         let uses_topic = |job: &Job| {
             let sources = job.plan.sources.iter().map(|it| &it.table);
             let mut tables = sources.chain(job.plan.sinks.iter().map(|it| &it.table));
-            Some(&*job.name) != owner && tables.any(|it| kafka::reads(it, cluster, topic))
+            !dropped.contains(&&*job.name)
+                && (tables.any(|it| kafka::reads(it, cluster, topic))
+                    || job.input_topics(cluster).contains(topic))
         };
         let refuse = |name: &str| {
-            Err(format!("job '{name}' uses topic '{topic}'; first drop that job's table, or delete it with `{} delete {name}`", program()).into())
+            Err(format!("job '{name}' uses topic '{topic}'; first drop that job's table, as CASCADE does for a view, or delete it with `{} delete {name}`", program()).into())
         };
         if let Some(job) = self.mentioning(topic).into_iter().find(uses_topic) {
             return refuse(&job.name);
@@ -120,7 +151,7 @@ impl Deployed {
                 .into_iter()
                 .collect(),
         );
-        for name in names.filter(|name| Some(*name) != owner) {
+        for name in names.filter(|name| !dropped.contains(name)) {
             match changelog::read_manifest(&registry.client, name).await {
                 Ok(Some(it)) if it.reads(&location) || it.writes(&location) => return refuse(name),
                 // These credentials may not read that job's changelog.

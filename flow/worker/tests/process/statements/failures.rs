@@ -72,7 +72,7 @@ fn a_record_without_its_schema_is_reported_and_the_advice_continues() {
     cluster
         .psql(&format!("CREATE OR REPLACE TABLE {hinted}"))
         .succeeds();
-    cluster.becomes(rows, "north|700\nsouth|305\n");
+    cluster.becomes_with_notice(rows, "north|700\nsouth|305\n", "has set bad records aside");
     assert_eq!(cluster.broker.values("payments_rejected").len(), 1);
 
     cluster.flow("pause revenue").succeeds();

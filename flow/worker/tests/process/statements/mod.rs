@@ -5,6 +5,8 @@ mod console;
 mod failures;
 mod listener;
 mod tables;
+mod values;
+mod views;
 
 use serde_json::{Value, json};
 
@@ -93,6 +95,16 @@ impl Cluster {
                 eprintln!("{last}");
             }
             last == expected
+        });
+    }
+
+    /// Waits until a query has these rows, and a notice with this text.
+    #[track_caller]
+    fn becomes_with_notice(&self, sql: &str, rows: &str, notice: &str) {
+        wait_until(&format!("{sql} gives {rows:?} with {notice:?}"), || {
+            let mut query = self.psql(sql);
+            query.exit_code();
+            query.stdout() == rows && query.stderr().contains(notice)
         });
     }
 

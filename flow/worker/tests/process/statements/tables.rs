@@ -144,13 +144,15 @@ fn a_replaced_view_equals_its_query_or_stays_as_it_was() {
     replace("SELECT cents FROM payments WHERE cents > 300").succeeds();
     cluster.becomes("SELECT * FROM r", "450\n");
     let small = "SELECT cents, shop FROM payments WHERE cents < 300";
-    replace(small).fails_with("`r` is append-only");
-    cluster.psql("DROP TABLE r").succeeds();
+
     replace(small).succeeds();
     cluster.becomes("SELECT * FROM r", "250|north\n");
 
-    replace("SELECT shop, sum(1 / (cents - 300)) AS n FROM payments GROUP BY shop")
-        .fails_with("cannot replace those in its topic");
+    cluster
+        .broker
+        .admin("topic delete-records payments --all --yes");
+    replace("SELECT shop, count(*) AS n FROM payments GROUP BY shop")
+        .fails_with("no longer has its records");
     cluster
         .psql("INSERT INTO payments VALUES ('east', 1)")
         .succeeds();

@@ -2,6 +2,7 @@
 //! `hr`, whose member is `bob`.
 
 mod cluster;
+mod sharing;
 
 use serde_json::{Value, json};
 
@@ -495,12 +496,9 @@ fn a_guest_only_watches(cluster: &Cluster, failures: &mut Failures) {
 
 fn listeners_follow_the_cluster(cluster: &Cluster, failures: &mut Failures) {
     let sql = "SELECT k, n FROM hr_totals";
-    for acl in [
-        "read,write --topic hr_totals",
-        "read --topic _flow.hr.totals-changelog",
-    ] {
-        cluster.broker.admin(&format!("acl allow {GUEST} {acl}"));
-    }
+    cluster
+        .broker
+        .admin(&format!("acl allow {GUEST} read,write --topic hr_totals"));
     failures.expect(
         "a grant",
         &cluster.psql(GUEST, "hr", sql),

@@ -105,7 +105,9 @@ impl<'a> Encoder<'a> {
             .expect("a vector takes any bytes");
 
         let mut record = Record::new(value);
-        let types = after.or(before).and_then(|row| row.types.as_deref());
+        let types = after
+            .or(before)
+            .and_then(|row| Some(row.definition.as_ref()?.types.as_str()));
         record
             .headers
             .extend(types.map(|it| (TYPES.into(), Some(it.into()))));

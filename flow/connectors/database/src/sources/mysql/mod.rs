@@ -35,7 +35,7 @@ use std::num::NonZeroU32;
 
 use async_trait::async_trait;
 use flow_connector_api::source::{Output, Positions, Source};
-use flow_connector_api::source_host::Host;
+use flow_connector_api::source_host::{CapturedTable, Host};
 use flow_connector_api::values::Text;
 use flow_connector_api::{Context, Endpoint, Error, Record, Result};
 use serde::Deserialize;
@@ -119,11 +119,21 @@ impl MySql {
         let settings = Settings {
             has_mirror: extent == Extent::Everything && request.policy == Policy::Snapshot,
             has_topic_per_table: self.topic_per_table,
-            has_long_transactions: false,
         };
         let publisher = Publisher::open(host, context, output, settings, positions).await?;
-        let keys = find_keys(&capture.server, &tables).await?;
-        publisher.create_topics(&keys).await?;
+        let definitions = find_definitions(&capture.server, &tables).await?;
+        let keys = definitions.iter().map(|(names, it)| {
+            (
+                names.clone(),
+                it.as_ref().is_some_and(|it| !it.key.is_empty()),
+            )
+        });
+        publisher.create_topics(&Vec::from_iter(keys)).await?;
+        for (names, table) in definitions {
+            if let Some(table) = table {
+                publisher.describe(&names, table, tables.len() == 1).await?;
+            }
+        }
         match positions.is_empty() && extent == Extent::Everything {
             true => publisher.restore(&tables).await?,
             false => publisher.adopt(&tables_with_rows(positions)?)?,
@@ -151,18 +161,22 @@ impl MySql {
     }
 }
 
-/// Returns each table, and whether it is known to have a key.
-async fn find_keys(server: &Server, tables: &[Names]) -> Result<Vec<(Names, bool)>> {
-    let (mut session, mut keys) = (Session::open(server).await?, Vec::new());
+/// Returns each table, with its definition if that is known.
+async fn find_definitions(
+    server: &Server,
+    tables: &[Names],
+) -> Result<Vec<(Names, Option<CapturedTable>)>> {
+    let (mut session, mut found) = (Session::open(server).await?, Vec::new());
     for table in tables {
-        let has_key = match session.describe(table).await {
+        let names = session.normalize(table.clone());
+        let definition = match session.describe(table).await {
             // The capture reports a table that is missing or unsupported.
-            Err(Error::Failed(_) | Error::Rejected(_)) => false,
-            schema => !schema?.key.is_empty(),
+            Err(Error::Failed(_) | Error::Rejected(_)) => None,
+            schema => Some(projection::definition(&names, &schema?)),
         };
-        keys.push((session.normalize(table.clone()), has_key));
+        found.push((names, definition));
     }
-    Ok(keys)
+    Ok(found)
 }
 
 impl Endpoint for MySql {
@@ -206,6 +220,10 @@ impl Source for MySql {
         output: &Output,
     ) -> Result<()> {
         self.run(Some(host), context, &positions, output).await
+    }
+
+    fn has_long_transactions(&self) -> bool {
+        true
     }
 
     fn describe(&self, record: &Record) -> Option<String> {

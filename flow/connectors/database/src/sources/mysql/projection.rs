@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use flow_connector_api::Result;
+use flow_connector_api::source_host::CapturedTable;
 use flow_model::Value;
 
 use super::charset::Charset;
@@ -12,6 +13,24 @@ use super::session::Session;
 use super::value::{Raw, kind, parent, type_name};
 use crate::capture::{self, Demand, Image, Layout, Names, Request};
 use crate::sources::topics::types_header;
+
+/// Returns the definition that is stored with a table's topic.
+pub(super) fn definition(names: &Names, schema: &Schema) -> CapturedTable {
+    let source_types = schema.columns.iter().filter_map(|column| {
+        let is_enum = matches!(column.data_type, Type::Enum(_) | Type::Set(_));
+        let is_opaque = matches!(column.data_type, Type::Geometry | Type::Inet4 | Type::Inet6);
+        let name = is_enum
+            .then_some("enum")
+            .or(is_opaque.then_some("opaque"))?;
+        Some((column.name.clone(), name.to_owned()))
+    });
+    CapturedTable {
+        name: names.join("."),
+        types: types_header(schema.columns.iter().map(|it| (&*it.name, type_name(it)))),
+        key: schema.key.clone(),
+        source_types: source_types.collect(),
+    }
+}
 
 /// Selects and decodes the columns that the consumer has requested.
 pub(super) struct Projection {
@@ -25,7 +44,7 @@ pub(super) struct Projection {
     charsets: Vec<Arc<Charset>>,
     /// The names and the indexes of the columns of each foreign key that the mirror indexes.
     foreign_keys: Vec<(Vec<String>, Vec<usize>)>,
-    types: Option<Arc<str>>,
+    definition: Option<Arc<CapturedTable>>,
 }
 
 impl Projection {
@@ -61,10 +80,12 @@ impl Projection {
             let indexes = names.iter().map(|name| schema.find(name));
             Some((names.clone(), indexes.collect::<Option<_>>()?))
         });
-        let types = schema.columns.iter().map(|it| (&*it.name, type_name(it)));
+
         Ok(Self {
             foreign_keys: foreign_keys.collect(),
-            types: request.is_for_topic().then(|| types_header(types).into()),
+            definition: request
+                .is_for_topic()
+                .then(|| definition(names, schema).into()),
             layout,
             columns,
             key,
@@ -115,7 +136,7 @@ impl Projection {
             unknown: Vec::new(),
             key,
             parents: parents.collect(),
-            types: self.types.clone(),
+            definition: self.definition.clone(),
         })
     }
 }

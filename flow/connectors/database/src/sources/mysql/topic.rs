@@ -5,7 +5,7 @@ use flow_connector_api::source::Chunk;
 use flow_connector_api::{Record, Result};
 
 use super::envelope;
-use crate::capture::{Batch, Change, Consumer, Deletion, Mirror, Names};
+use crate::capture::{Batch, Change, Consumer, Deletion, Mirror, Names, Stage};
 use crate::sources::topics::Publisher;
 
 /// The consumer that sends captured changes as envelopes.
@@ -28,9 +28,30 @@ impl Topic<'_> {
 
 #[async_trait(?Send)]
 impl Consumer for Topic<'_> {
+    /// Takes a page of a table that is being scanned.
     async fn take(&self, batch: Batch) -> Result<()> {
+        let stage = Stage {
+            is_in_transaction: false,
+            is_in_snapshot: true,
+        };
+        self.take_at(batch, stage).await
+    }
+
+    async fn take_at(&self, batch: Batch, stage: Stage) -> Result<()> {
+        if stage.is_in_snapshot {
+            self.publisher.output.set_in_snapshot(true);
+        }
         self.publisher.output.set_connected();
         self.publisher.output.set_lag(batch.lag);
+        let definitions = batch
+            .changes
+            .iter()
+            .filter_map(|it| Some((&it.layout.names, it.after.as_ref()?.definition.as_ref()?)));
+        for (names, table) in std::collections::BTreeMap::from_iter(definitions) {
+            self.publisher
+                .describe(names, (**table).clone(), !self.has_several_tables)
+                .await?;
+        }
 
         let (mut records, parents): (Vec<_>, _) = envelope::records(self.connector, &batch.changes)
             .into_iter()
@@ -38,14 +59,16 @@ impl Consumer for Topic<'_> {
         for table in &batch.emptied {
             records.push(self.truncation(&table.names, table.precedes_snapshot));
         }
-        if records.is_empty() && batch.positions.is_empty() {
-            return Ok(());
+        if !records.is_empty() || !batch.positions.is_empty() || self.publisher.is_open.get() {
+            let chunk = Chunk {
+                positions: batch.positions,
+                is_partial: stage.is_in_transaction,
+                ..Chunk::new("MySQL", records)
+            };
+            self.publisher.send(chunk, parents).await?;
         }
-        let chunk = Chunk {
-            positions: batch.positions,
-            ..Chunk::new("MySQL", records)
-        };
-        self.publisher.send(chunk, parents).await
+        self.publisher.output.set_in_snapshot(stage.is_in_snapshot);
+        Ok(())
     }
 }
 

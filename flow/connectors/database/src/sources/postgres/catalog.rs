@@ -73,6 +73,9 @@ pub(super) struct Column {
     pub(super) modifier: i32,
     #[serde(default, skip_serializing)]
     pub(super) is_domain: bool,
+    /// How its values compare, unless their text does so in the same way.
+    #[serde(default, skip_serializing)]
+    pub(super) source_type: Option<String>,
     #[serde(default, skip_serializing)]
     pub(super) is_generated: bool,
     /// Whether the stream leaves out its large values if an update does not change them.

@@ -52,6 +52,21 @@ SELECT json_build_object(
             'base_type', base.type::int8,
             'modifier', atttypmod,
             'is_domain', base.type <> atttypid,
+            'source_type', (
+                -- A domain compares as its base type, and an array by its elements.
+                WITH RECURSIVE chain (type, modifier, depth) AS (
+                    SELECT atttypid, atttypmod, 0
+                    UNION ALL SELECT CASE typtype WHEN 'd' THEN typbasetype ELSE typelem END, greatest(modifier, typtypmod), depth + 1
+                    FROM chain JOIN pg_type ON oid = type WHERE typtype = 'd' OR typcategory = 'A' AND typelem <> 0)
+                SELECT CASE
+                    WHEN typtype = 'e' THEN 'enum' || coalesce((
+                        SELECT '(' || string_agg('''' || replace(enumlabel, '''', '''''') || '''', ',' ORDER BY enumsortorder) || ')'
+                        FROM pg_enum WHERE enumtypid = type), '')
+                    WHEN typname = 'bpchar' AND modifier > 4 THEN 'char(' || modifier - 4 || ')'
+                    WHEN typname IN ('bpchar', 'citext', 'interval') THEN typname::text
+                    WHEN typcategory NOT IN ('B', 'D', 'N', 'S', 'V', 'Z') AND typname NOT IN ('bytea', 'uuid', 'json')
+                        OR typname IN ('money', 'timetz') THEN 'opaque' END
+                FROM chain JOIN pg_type ON oid = type ORDER BY depth DESC LIMIT 1),
             'may_be_omitted', attstorage IN ('x', 'e') AND c.relreplident <> 'f',
             'is_generated', attgenerated <> '',
             'is_published', (attgenerated = '' OR current_setting('server_version_num')::int >= 180000)

@@ -6,6 +6,7 @@ use std::io::Write;
 use flow_cdc::envelope::{NEW_KEY, OLD_KEY, TYPES};
 use flow_cdc::{Type, UNAVAILABLE_VALUE, Value};
 use flow_connector_api::Record;
+use flow_connector_api::source_host::CapturedTable;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
@@ -53,6 +54,25 @@ fn type_name(base_type: &str, modifier: i32) -> String {
         _ => "string",
     };
     name.to_owned()
+}
+
+/// Returns the definition that is stored with a table's topic.
+pub(super) fn definition(table: &Description) -> CapturedTable {
+    let types = table.published_columns().map(|it| {
+        (
+            &*it.name,
+            type_name(&built_in_type(it.base_type), it.modifier),
+        )
+    });
+    let source_types = table
+        .published_columns()
+        .filter_map(|it| Some((it.name.clone(), it.source_type.clone()?)));
+    CapturedTable {
+        name: table.label(),
+        types: types_header(types),
+        key: table.key.iter().flat_map(|it| it.columns.clone()).collect(),
+        source_types: source_types.collect(),
+    }
 }
 
 /// Names the table and the key of an envelope in a message.

@@ -121,7 +121,6 @@ impl Postgres {
         let settings = Settings {
             has_mirror: self.has_snapshot() && self.policy() == Policy::Snapshot,
             has_topic_per_table: self.topic_per_table,
-            has_long_transactions: self.has_long_transactions(),
         };
         let publisher = &Publisher::open(host, context, output, settings, positions).await?;
         let session = Session {
@@ -234,7 +233,7 @@ impl Source for Postgres {
     }
 
     fn has_long_transactions(&self) -> bool {
-        self.has_snapshot() || self.policy() == Policy::Snapshot
+        true
     }
 
     fn describe(&self, record: &Record) -> Option<String> {
@@ -276,8 +275,10 @@ async fn start(
     };
     monitor.adopt(needs_snapshot, !needs_snapshot).await?;
     session.publisher.create_topics(&monitor.keys()).await?;
+    monitor.describe().await?;
 
     if needs_snapshot {
+        session.publisher.output.set_in_snapshot(true);
         session.publisher.output.set_connected();
         if is_first {
             session.publisher.restore(&monitor.names()).await?;

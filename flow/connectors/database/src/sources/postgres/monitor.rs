@@ -11,6 +11,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::catalog::{Catalog, CatalogReader, Column, Description};
+use super::envelope::definition;
 use super::first_row::Verdict;
 use super::moment::Moment;
 use super::session::Session;
@@ -282,7 +283,14 @@ impl<'a> Monitor<'a> {
             ));
         }
 
-        self.use_name(names);
+        let (is_known, publisher) = (self.use_name(names), self.session.publisher);
+        // The catalog does not show a name that the table has had only between two checks.
+        if self.table(oid).is_some_and(|it| it.table.names != *names)
+            && publisher.has_mirror()
+            && (publisher.has_topic_per_table() || !is_known)
+        {
+            self.report(oid, Finding::rows("was changed under another name"))?;
+        }
         match self.successor(oid, names).map(|it| it.table.oid) {
             Some(successor) => self.report(successor, Finding::rows(REPLACES)),
             None => Ok(()),
@@ -483,6 +491,22 @@ impl<'a> Monitor<'a> {
             finding.map_or(Ok(()), |finding| self.report(oid, finding))?;
         }
         self.publication.memberships = catalog.memberships;
+        self.describe().await
+    }
+
+    /// Stores the definitions of the tables with their topics. One that is about to be read again keeps
+    /// the definition that its records have.
+    pub(super) async fn describe(&self) -> Result<()> {
+        let present = self.tables.values().filter(|it| it.left_at.is_none());
+        let is_only_table = present.clone().count() == 1;
+        for Tracked { table, unread, .. } in present {
+            if unread.is_none() || !self.publication.names.contains(&table.names) {
+                self.session
+                    .publisher
+                    .describe(&table.names, definition(table), is_only_table)
+                    .await?;
+            }
+        }
         Ok(())
     }
 
@@ -520,14 +544,18 @@ impl<'a> Monitor<'a> {
         let has_other_keys = renamed
             .iter()
             .any(|it| before.key.is_none() || before.is_key(&it.name));
+        let has_new_topic = is_renamed && publisher.has_topic_per_table();
         if has_other_keys || publisher.has_mirror() && is_renamed && !replaces {
             publisher.set_partial(&table.names, true)?;
         }
-        let is_partial = publisher.is_partial(&table.names)?;
+        // The earlier records of the topic lack the new names, so its readers need all rows again.
         let renamed = renamed
             .first()
-            .filter(|_| !is_partial)
             .map(|it| Finding::rows(format!("had column {:?} renamed", it.name)));
+        let renamed = renamed.or_else(|| {
+            (has_new_topic && publisher.has_mirror())
+                .then(|| Finding::rows("was renamed, and has a new topic"))
+        });
         let finding = tracked.compare(table, probes, &self.moment, stream_lsn);
         let replaced = replaces.then(|| Finding::rows(REPLACES));
         Ok((tracked, replaced.or(renamed).or(finding)))

@@ -6,7 +6,9 @@ use std::rc::Rc;
 
 use flow_cdc::envelope::{SHARED_KEY, TOMBSTONE_SOURCE, TYPES};
 use flow_connector_api::source::{Chunk, Output, Positions};
-use flow_connector_api::source_host::{Attachment, Host, Needed, TopicLimits};
+use flow_connector_api::source_host::{
+    Attachment, CapturedTable, Host, Needed, SOURCE_TYPES_HEADER, TopicLimits,
+};
 use flow_connector_api::{Context, Record, Result};
 use flow_state::{clock, to_json};
 use serde_json::json;
@@ -39,8 +41,6 @@ pub(crate) fn subject(tables: String, has_topic_per_table: bool) -> String {
 pub(crate) struct Settings {
     pub(crate) has_mirror: bool,
     pub(crate) has_topic_per_table: bool,
-    /// Whether the parts of a large change are committed together.
-    pub(crate) has_long_transactions: bool,
 }
 
 /// A topic that is open for writing.
@@ -49,6 +49,9 @@ struct Topic {
     name: Rc<str>,
     limits: TopicLimits,
 }
+
+/// The definition of a topic, and whether the brokers have stored it.
+type Described = (Option<CapturedTable>, bool);
 
 /// The records that are not sent yet.
 #[derive(Default)]
@@ -71,11 +74,14 @@ pub(crate) struct Publisher<'a> {
     key_owners: RefCell<KeyOwners>,
     /// What each topic has been asked to keep, under its key in `topics`.
     needed: RefCell<BTreeMap<Names, Needed>>,
+    described: RefCell<BTreeMap<Rc<str>, Described>>,
     unsent: RefCell<Unsent>,
     /// The lowest timestamp that the next record may have.
     timestamp_ms_min: Cell<i64>,
     /// Whether the stored mirror was up to date with the positions.
     is_continued: bool,
+    /// Whether the last chunk was partial, so that only another one commits it.
+    pub(crate) is_open: Cell<bool>,
 }
 
 fn own_event(record: &Record) -> Event<'_> {
@@ -121,16 +127,17 @@ impl<'a> Publisher<'a> {
             settings: Settings {
                 has_mirror: false,
                 has_topic_per_table: false,
-                has_long_transactions: false,
             },
             sent: None,
             staged: RefCell::default(),
             topics: RefCell::default(),
             key_owners: RefCell::default(),
             needed: RefCell::default(),
+            described: RefCell::default(),
             unsent: RefCell::default(),
             timestamp_ms_min: Cell::new(0),
             is_continued: false,
+            is_open: Cell::new(false),
         }
     }
 
@@ -265,6 +272,36 @@ impl<'a> Publisher<'a> {
         Ok(())
     }
 
+    /// Stores the definition of a table with its topic, if that has the table's own records alone.
+    pub(crate) async fn describe(
+        &self,
+        names: &Names,
+        table: CapturedTable,
+        is_only_table: bool,
+    ) -> Result<()> {
+        let Some(host) = self.host else {
+            return Ok(());
+        };
+        if !table.key.is_empty() {
+            self.keep(names, Needed::LastOfKey(names.join("."))).await?;
+        }
+        let topic = self.topic(names).await?.name;
+        let table = Some(table)
+            .filter(|_| (is_only_table || self.has_topic_per_table()) && !host.has_transforms());
+        if self
+            .described
+            .borrow()
+            .get(&topic)
+            .is_none_or(|it| it.0 != table)
+        {
+            let is_stored = host.describe(&topic, table.clone()).await;
+            self.described
+                .borrow_mut()
+                .insert(topic, (table, is_stored));
+        }
+        Ok(())
+    }
+
     /// Returns the names that a table's topic has after its prefix.
     fn suffix<'t>(&self, table: &'t Names) -> &'t Names {
         if self.has_topic_per_table() {
@@ -390,6 +427,15 @@ impl<'a> Publisher<'a> {
                 name != TYPES.as_bytes() && name != TOMBSTONE_SOURCE.as_bytes()
             });
         }
+        if let Some((Some(table), false)) = self.described.borrow().get(&topic.name)
+            && !table.source_types.is_empty()
+            && record.value.is_some()
+        {
+            record.headers.push((
+                SOURCE_TYPES_HEADER.into(),
+                Some(to_json(&table.source_types)),
+            ));
+        }
         if self.has_mirror() {
             self.timestamp_ms_min.update(|it| it.max(clock::now_ms()));
             record.timestamp = Some(self.timestamp_ms_min.get());
@@ -402,6 +448,7 @@ impl<'a> Publisher<'a> {
 
     /// Sends the waiting records and the changes of the mirror in this chunk.
     async fn flush(&self, mut chunk: Chunk) {
+        self.is_open.set(chunk.is_partial);
         let Unsent {
             records, topics, ..
         } = self.unsent.take();
@@ -419,9 +466,8 @@ impl<'a> Publisher<'a> {
     }
 
     async fn flush_part(&self, origin: &str) {
-        let is_partial = self.settings.has_long_transactions;
         self.flush(Chunk {
-            is_partial,
+            is_partial: true,
             ..Chunk::new(origin, Vec::new())
         })
         .await;
@@ -478,7 +524,7 @@ impl<'a> Publisher<'a> {
             }
             self.push_change(&topic, &table, record, tombstone);
             // Small changes of large rows grow when they are completed.
-            if self.settings.has_long_transactions && self.unsent.borrow().bytes > PART_BYTES {
+            if self.unsent.borrow().bytes > PART_BYTES {
                 self.flush_part(&chunk.origin).await;
             }
         }
@@ -525,12 +571,8 @@ impl<'a> Publisher<'a> {
 
         self.admit(table, new.may_have_key()).await?;
 
-        // Compacted records are of no use once their key is gone, as it may be before a baseline. Only
-        // a long transaction can replace that, because a baseline is repeated after a crash.
-        let may_lose_key = match is_baseline {
-            true => self.settings.has_long_transactions,
-            false => old.may_have_key() && !new.may_have_key(),
-        };
+        // Compacted records are of no use once their key is gone, as it may be before a baseline.
+        let may_lose_key = is_baseline || (old.may_have_key() && !new.may_have_key());
         let is_unreadable = may_lose_key && self.has_compacted(table).await?;
         let is_baseline = is_baseline && !is_unreadable;
 

@@ -1,5 +1,6 @@
 //! Tables and their views keep their rows as they age, or say that they do not.
 
+mod migrations;
 mod site;
 
 use super::{Database, Stage};
@@ -320,11 +321,11 @@ fn a_source_compacts_no_topic_that_it_may_not_alter() {
 }
 
 #[test]
-fn rows_under_a_renamed_key_are_refused_until_the_source_is_reset() {
+fn rows_under_a_renamed_key_are_refused_until_the_source_has_read_them_again() {
     let site = Site::start(Database::postgres(""));
     site.database
         .sql("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 10), (2, 20)");
-    site.capture("shop", "shop", "tables: [t]");
+    site.capture("shop", "shop", "tables: [t], on-unsent-change: warn");
     site.equals("typed.shop", "t");
     site.database
         .sql("ALTER TABLE t RENAME id TO num; INSERT INTO t VALUES (3, 30)");
@@ -332,6 +333,7 @@ fn rows_under_a_renamed_key_are_refused_until_the_source_is_reset() {
         let mut query = site.psql("SELECT sum(v) FROM typed.shop");
         query.exit_code() != Some(0) && query.stderr().contains("with --reset")
     });
+    site.capture("shop", "shop", "tables: [t]");
     site.flow("deploy shop.yaml --reset").succeeds();
     site.equals("typed.shop", "t");
 

@@ -1,0 +1,191 @@
+//! Stores a running job's definitions and its state with the topics that it writes.
+//!
+//! The job does not depend on the controller for this: what cannot be stored now is stored later.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use flow_connector_api::source_host::CapturedTable;
+use flow_state::{Result, clock};
+use thalweg_client::Client;
+use thalweg_client::tables::{DEFINITION, Entries, INPUTS, STATE};
+use tokio::sync::{Mutex, watch};
+use tokio::time::timeout;
+
+use super::stored::{
+    self, Activity, Caveats, Definition, RENEWAL_MS, State, Stored, Writer, entry,
+};
+use crate::state::tables::PublishedTables;
+
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The topics of one run of a job. It stores nothing before the job is claimed.
+#[derive(Clone, Default)]
+pub(crate) struct Outputs {
+    claimed: Arc<Mutex<Option<Claimed>>>,
+    /// The caveats that readers have been given.
+    pub(crate) caveats: watch::Sender<Caveats>,
+}
+
+struct Claimed {
+    client: Arc<Client>,
+    state: State,
+    inputs: String,
+    topics: BTreeSet<String>,
+    /// The topics of `CREATE TABLE`, which keep their definitions and have no state.
+    standalone: BTreeSet<String>,
+    unwritten: Entries,
+    /// Whether the last write has met an outage. One that was refused waits for the next renewal.
+    is_interrupted: bool,
+}
+
+impl Claimed {
+    fn add(&mut self, topic: &str, definition: Option<(String, String)>) {
+        if !self.standalone.contains(topic) {
+            self.topics.insert(topic.to_owned());
+            let entries = self.unwritten.entry(topic.to_owned()).or_default();
+            entries.extend([
+                entry(STATE, Some(&self.state)),
+                (INPUTS.to_owned(), self.inputs.clone()),
+            ]);
+            entries.extend(definition);
+        }
+    }
+
+    async fn write(&mut self) {
+        let stored = timeout(
+            WRITE_TIMEOUT,
+            self.client.set_table_entries(&self.unwritten),
+        )
+        .await;
+        self.is_interrupted = !matches!(stored, Ok(Ok(_)));
+        for topic in stored.into_iter().flatten().flatten() {
+            self.unwritten.remove(&topic);
+        }
+    }
+}
+
+impl Outputs {
+    /// Follows each claim of the job. `caveats` gets those of its last run, if they are known.
+    pub(crate) async fn open(
+        &self,
+        client: &Arc<Client>,
+        (job, run): (&str, u64),
+        tables: Option<&PublishedTables>,
+        inputs: &BTreeSet<String>,
+        caveats: impl AsyncFnOnce(Option<Caveats>) -> Caveats,
+    ) -> Result<()> {
+        let mut slot = self.claimed.lock().await;
+        let (writer, all) = (Writer::of(job), stored::read(client, None).await?);
+        let own = BTreeMap::from_iter(all.iter().filter(|it| it.1.writer() == Some(&writer)));
+        let earlier = slot
+            .as_ref()
+            .map(|it| &it.state)
+            .or(own.values().find_map(|it| it.state.as_ref()));
+        let caveats = caveats(earlier.map(|it| it.caveats.clone())).await;
+        self.caveats.send_replace(caveats.clone());
+        let is_standalone =
+            |it: &Stored| it.definition.as_ref().is_some_and(|it| it.writer.is_none());
+        let claimed = slot.insert(Claimed {
+            client: Arc::clone(client),
+            state: State {
+                writer,
+                run,
+                activity: Activity::Running,
+                at_ms: clock::now_ms(),
+                caveats,
+            },
+            inputs: Vec::from_iter(inputs.iter().map(String::as_str)).join(","),
+            topics: BTreeSet::new(),
+            standalone: all
+                .iter()
+                .filter(|it| is_standalone(it.1))
+                .map(|it| it.0.clone())
+                .collect(),
+            unwritten: Entries::new(),
+            is_interrupted: false,
+        });
+
+        // A connector has no `tables`, and adds its topics when it has connected.
+        let definitions = tables.map(|it| Definition::of_job(job, it));
+        for (topic, stored) in own {
+            if definitions
+                .as_ref()
+                .is_some_and(|it| !it.contains_key(topic))
+            {
+                claimed.unwritten.insert(topic.clone(), stored.retired());
+            }
+        }
+        for (topic, definition) in definitions.iter().flatten() {
+            claimed.add(topic, Some(entry(DEFINITION, Some(definition))));
+        }
+        claimed.write().await;
+        Ok(())
+    }
+
+    /// Tries again to store what is missing.
+    pub(crate) async fn flush(&self) {
+        if let Some(claimed) = &mut *self.claimed.lock().await {
+            claimed.write().await;
+        }
+    }
+
+    /// Adds a topic of a source connector.
+    pub(crate) async fn add(&self, topic: &str) {
+        if let Some(claimed) = &mut *self.claimed.lock().await {
+            claimed.add(topic, None);
+            claimed.write().await;
+        }
+    }
+
+    /// Stores or removes the definition of a captured table, and returns whether that has succeeded.
+    pub(crate) async fn describe(&self, topic: &str, table: Option<CapturedTable>) -> bool {
+        let Some(claimed) = &mut *self.claimed.lock().await else {
+            return false;
+        };
+        let definition = table.map(|table| Definition {
+            writer: Some(claimed.state.writer.clone()),
+            name: topic.to_owned(),
+            is_only_output: true,
+            captured: Some((table, clock::now_ms())),
+            ..Definition::default()
+        });
+        claimed.add(topic, Some(entry(DEFINITION, definition.as_ref())));
+        claimed.write().await;
+        !claimed.unwritten.contains_key(topic)
+    }
+
+    /// Edits the state, and stores it if it has changed or is due.
+    pub(crate) async fn update(&self, edit: impl FnOnce(&mut State)) {
+        let Some(claimed) = &mut *self.claimed.lock().await else {
+            return;
+        };
+        let (before, now_ms) = (claimed.state.clone(), clock::now_ms());
+        edit(&mut claimed.state);
+        if claimed.state != before || claimed.is_interrupted || now_ms - before.at_ms > RENEWAL_MS {
+            claimed.state.at_ms = now_ms;
+            for topic in claimed.topics.clone() {
+                claimed.add(&topic, None);
+            }
+            claimed.write().await;
+            self.caveats.send_replace(claimed.state.caveats.clone());
+        }
+    }
+
+    /// Gives up the topics whose state is no longer that of this run, as after a successor has started.
+    pub(crate) async fn drop_superseded(&self) -> Result<()> {
+        if let Some(claimed) = &mut *self.claimed.lock().await {
+            let all = stored::read(&claimed.client, None).await?;
+            let is_own =
+                |it: &State| it.run == claimed.state.run && it.activity != Activity::Retired;
+            claimed.topics.retain(|topic| {
+                all.get(topic)
+                    .and_then(|it| it.state.as_ref())
+                    .is_some_and(is_own)
+            });
+            claimed.unwritten.clear();
+        }
+        Ok(())
+    }
+}

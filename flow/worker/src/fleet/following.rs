@@ -1,0 +1,245 @@
+//! Deploys a view again when an input has got other types, another key or a new topic.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use flow_runtime::catalog::LiveCatalog;
+use flow_runtime::change::{ChangeFlags, UpgradeStatus, has_replaced_input};
+use flow_runtime::job::{Environment, Job, JobStatus};
+use flow_runtime::runner::STACK_BYTES;
+use flow_runtime::state::changelog;
+use flow_state::names::jobs_topic;
+use flow_state::{Error, Result, clock};
+use thalweg_client::Client;
+use thalweg_client::tables::{DEFINITION, Entries};
+use tokio::runtime::Handle;
+use tokio::sync::{Mutex, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::dependents::{can_start_over, is_append_only};
+use super::proposal::Proposal;
+use super::registry::{Deployment, Registry};
+
+/// How often a view without an error looks at the definitions of its inputs.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// A view with an error is checked after this pause, which doubles while the error lasts.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// What the views of one worker share.
+pub(super) struct Follower {
+    client: Arc<Client>,
+    catalog: Arc<LiveCatalog>,
+    runtime: Handle,
+    worker: String,
+    /// The entries of all tables, and when they were read.
+    entries: Mutex<(Entries, Option<Instant>)>,
+    /// One view is checked at a time.
+    turn: Mutex<()>,
+}
+
+/// Follows the inputs of one revision of a view, until it is dropped.
+pub(super) struct Following {
+    /// The view's error, and the number of records that it has left out.
+    trouble: watch::Sender<(Option<String>, u64)>,
+    obstacle: watch::Receiver<Option<String>>,
+    _task: JoinSet<()>,
+}
+
+impl Following {
+    pub(super) fn note(&self, status: &JobStatus, upgrade: Option<&UpgradeStatus>) {
+        let error = upgrade
+            .and_then(|it| it.error.clone())
+            .or_else(|| status.error.clone());
+        let now = (error, status.sources.iter().map(|it| it.dead_letters).sum());
+        self.trouble
+            .send_if_modified(|it| std::mem::replace(it, now).0 != it.0);
+    }
+
+    /// Says why the view cannot follow a change of its inputs.
+    pub(super) fn obstacle(&self) -> Option<String> {
+        self.obstacle.borrow().clone()
+    }
+}
+
+impl Follower {
+    pub(super) fn new(client: Arc<Client>, environment: &Environment, worker: &str) -> Arc<Self> {
+        Arc::new(Self {
+            client,
+            catalog: LiveCatalog::new(environment.cluster.clone(), None),
+            runtime: environment.runtime.clone(),
+            worker: worker.to_owned(),
+            entries: Mutex::default(),
+            turn: Mutex::default(),
+        })
+    }
+
+    pub(super) fn start(
+        self: &Arc<Self>,
+        job: &Job,
+        deployment: &Deployment,
+        inputs: &[String],
+    ) -> Following {
+        let ((trouble, troubles), (obstacles, obstacle)) =
+            (watch::channel((None, 0)), watch::channel(None));
+        let view = View {
+            follower: Arc::clone(self),
+            job: job.clone(),
+            deployment: deployment.clone(),
+            inputs: inputs.to_vec(),
+            obstacles,
+        };
+        let mut task = JoinSet::new();
+        task.spawn_on(Arc::new(view).follow(troubles), &self.runtime);
+        Following {
+            trouble,
+            obstacle,
+            _task: task,
+        }
+    }
+
+    async fn definitions(&self, topics: &[String]) -> Vec<Option<String>> {
+        let (entries, read_at) = &mut *self.entries.lock().await;
+        if read_at.is_none_or(|at| at.elapsed() > INTERVAL / 2) {
+            if let Ok(current) = self.client.table_entries(None).await {
+                *entries = current;
+            }
+            *read_at = Some(clock::now());
+        }
+        topics
+            .iter()
+            .map(|it| entries.get(it)?.get(DEFINITION).cloned())
+            .collect()
+    }
+}
+
+struct View {
+    follower: Arc<Follower>,
+    job: Job,
+    deployment: Deployment,
+    inputs: Vec<String>,
+    obstacles: watch::Sender<Option<String>>,
+}
+
+impl View {
+    async fn follow(self: Arc<Self>, mut troubles: watch::Receiver<(Option<String>, u64)>) {
+        let (mut checked, mut pause, mut retry_at) = (None, PAUSE_MIN, None::<Instant>);
+        loop {
+            let wait = retry_at.map_or(INTERVAL, |at| {
+                at.saturating_duration_since(clock::now()).min(INTERVAL)
+            });
+            let _ = timeout(wait, troubles.changed()).await;
+            let definitions = self.follower.definitions(&self.inputs).await;
+            let (error, set_aside) = troubles.borrow_and_update().clone();
+            let now = Some((definitions, error.clone(), set_aside));
+            if now != checked {
+                (checked, pause) = (now, PAUSE_MIN);
+            } else if retry_at.is_none_or(|at| at > clock::now()) {
+                continue;
+            }
+
+            let result = self
+                .check(error.clone().or((set_aside > 0).then(String::new)))
+                .await;
+            let is_settled = result.is_ok() && error.is_none();
+            match result {
+                Ok(()) => drop(self.obstacles.send_replace(None)),
+                Err(Error::Failed(cause)) => {
+                    let text = format!(
+                        "an input has changed, and the job keeps its rows because it cannot follow: {cause}"
+                    );
+                    if self.obstacles.send_replace(Some(text.clone())).as_ref() != Some(&text) {
+                        tracing::warn!("job '{}': {text}", self.job.name);
+                    }
+                }
+                Err(_) => {}
+            }
+            retry_at = (!is_settled).then(|| clock::now() + pause);
+            pause = (pause * 2).min(PAUSE_MAX);
+            sleep(PAUSE_MIN).await;
+        }
+    }
+
+    /// Planning blocks, and needs a large stack.
+    async fn check(self: &Arc<Self>, error: Option<String>) -> Result<()> {
+        let _turn = self.follower.turn.lock().await;
+        let (view, (sender, result)) = (Arc::clone(self), oneshot::channel());
+        let run = move || {
+            drop(
+                sender.send(
+                    view.follower
+                        .runtime
+                        .block_on(view.redeploy(error.as_deref())),
+                ),
+            )
+        };
+        let thread = std::thread::Builder::new()
+            .name("following".to_owned())
+            .stack_size(STACK_BYTES);
+        thread
+            .spawn(run)
+            .map_err(|cause| Error::Interrupted(cause.to_string()))?;
+        result.await.unwrap_or(Err(Error::Stopped))
+    }
+
+    /// Deploys the view for its current inputs, if it needs that. A failure says why it cannot be.
+    async fn redeploy(&self, error: Option<&str>) -> Result<()> {
+        let (
+            Follower {
+                client, catalog, ..
+            },
+            deployed,
+        ) = (&*self.follower, &self.deployment);
+        let (name, cluster) = (&self.job.name, &catalog.cluster);
+        let unknown = |error: Error| Error::Interrupted(error.to_string());
+        let changed = deployed
+            .script
+            .with_current_inputs(&self.job, catalog, error)
+            .map_err(unknown)?;
+        let is_replaced = has_replaced_input(client, name).await.map_err(unknown)?;
+        let stored = changelog::read_manifest(client, name)
+            .await
+            .map_err(unknown)?;
+        let will_start_over = deployed.starts_over
+            && stored
+                .as_ref()
+                .is_none_or(|it| !it.has_applied(deployed.change.id));
+        if changed.is_none() && (!is_replaced || will_start_over) {
+            return Ok(());
+        }
+
+        let script = changed.unwrap_or_else(|| deployed.script.clone());
+        let mut job = script.plan_again(name)?;
+        job.change = ChangeFlags {
+            allow_drop: true,
+            ..ChangeFlags::default()
+        };
+        let mut registry = Registry::new(Arc::clone(client));
+        registry.author = Some(self.follower.worker.clone());
+        // Consent to an inexact result was given for the input of that time.
+        job.takeover.allow_inexact = false;
+        let may_start_over = can_start_over(&script, &job);
+        let mut proposal = Proposal::new(&registry, cluster, script, &job, false).await?;
+        if may_start_over
+            && (is_replaced
+                || will_start_over
+                || is_append_only(&job)
+                || proposal.plan.needs_new_table)
+        {
+            proposal.start_over(&registry, cluster).await?;
+        } else if is_replaced {
+            return Err("its table is append-only, and its consumers would get each row twice; --reset computes it again".to_owned().into());
+        }
+
+        // A command may have changed the job meanwhile.
+        let current: Option<Deployment> = registry.read(jobs_topic()).await?.get(name)?;
+        if !self.obstacles.is_closed()
+            && current.is_some_and(|it| it.revision == deployed.revision && !it.is_paused)
+        {
+            proposal.apply(&mut registry, cluster).await?;
+            tracing::info!("job '{name}' follows a change of its inputs");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,262 @@
+//! Tells the reader of a table what keeps it, or any table from which it is computed, from being current.
+//!
+//! Every reader gets the states that are stored with the topics. The pool's reports add times and
+//! causes for those who may read them, and stand in where the brokers store no states.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use flow_runtime::catalog::stored::{self, Activity, Caveats, State, Writer};
+use flow_runtime::job::Phase;
+use flow_state::{Result, clock};
+use thalweg_client::Client;
+use tokio::sync::{Mutex, MutexGuard};
+use tokio::time::{sleep, timeout};
+
+use super::job_states::JobStates;
+use crate::fleet::registry::Report;
+
+/// How long a query waits for each kind of notice.
+pub(super) const NOTICE_TIMEOUT: Duration = Duration::from_secs(5);
+const REPORTS_AGE_MAX: Duration = Duration::from_secs(1);
+/// The pause after the reports could not be read, as without the ACLs.
+const REPORTS_RETRY_PAUSE: Duration = Duration::from_secs(30);
+/// A query waits for an incomplete table until its state has this age.
+const BACKFILL_WAIT_MS: i64 = 3000;
+const BACKFILL_POLL_MS: i64 = 50;
+
+/// A recent copy of a pool's reports if they could be read, and when to read them again.
+#[derive(Default)]
+pub(super) struct RecentReports(Mutex<(Option<JobStates>, Option<Instant>)>);
+
+impl RecentReports {
+    pub(super) fn expire(&self) {
+        if let Ok(mut copy) = self.0.try_lock() {
+            copy.1 = None;
+        }
+    }
+
+    /// Returns the copy. If it `decides` whether a table is complete, it is brought up to date.
+    pub(super) async fn get(
+        &self,
+        client: &Arc<Client>,
+        decides: bool,
+    ) -> Option<impl std::ops::Deref<Target = JobStates> + use<'_>> {
+        let mut guard = self.0.lock().await;
+        let (states, due) = &mut *guard;
+        if due.is_none_or(|at| at <= clock::now()) || (decides && states.is_some()) {
+            let read = timeout(NOTICE_TIMEOUT, JobStates::read(client, states.take()));
+            *states = read.await.ok().and_then(Result::ok);
+            *due = Some(
+                clock::now()
+                    + if states.is_some() {
+                        REPORTS_AGE_MAX
+                    } else {
+                        REPORTS_RETRY_PAUSE
+                    },
+            );
+        }
+        MutexGuard::try_map(guard, |it| it.0.as_mut()).ok()
+    }
+}
+
+/// The jobs on which one table depends.
+pub(super) struct Chain {
+    topic: String,
+    /// Each job has its stored state, if there is one.
+    jobs: BTreeMap<Writer, Option<State>>,
+    /// The jobs that write the table itself.
+    writers: BTreeSet<Writer>,
+    /// Whether the topic has a stored state.
+    pub(super) is_stored: bool,
+}
+
+impl Chain {
+    /// Reads the stored states, and waits for a backfill that has only just begun.
+    pub(super) async fn read(
+        client: &Client,
+        topic: &str,
+        known_writers: Vec<String>,
+    ) -> Result<Self> {
+        let may_complete_soon = |it: &State| {
+            it.activity == Activity::Running
+                && it.caveats.incomplete.is_some()
+                && clock::now_ms().saturating_sub(it.at_ms) < BACKFILL_WAIT_MS
+        };
+        let mut states = stored::states(client, topic).await?;
+        for _ in 0..BACKFILL_WAIT_MS / BACKFILL_POLL_MS {
+            // A table has not yet caught up when its input completes, so the notice of that input stays.
+            if !states.get(topic).is_some_and(may_complete_soon) {
+                break;
+            }
+            sleep(Duration::from_millis(BACKFILL_POLL_MS.unsigned_abs())).await;
+            states = stored::states(client, topic).await?;
+        }
+        let own = states.get(topic).map(|it| it.writer.clone());
+        let others = known_writers
+            .iter()
+            .filter(|job| own.as_ref().is_none_or(|it| it.job != **job));
+        let writers = BTreeSet::from_iter(others.map(|it| Writer::of(it)).chain(own.clone()));
+        let mut jobs = BTreeMap::from_iter(writers.iter().map(|it| (it.clone(), None)));
+        jobs.extend(states.into_values().map(|it| (it.writer.clone(), Some(it))));
+        Ok(Self {
+            topic: topic.to_owned(),
+            jobs,
+            writers,
+            is_stored: own.is_some(),
+        })
+    }
+
+    /// Whether any job is known to write the topic.
+    pub(super) fn has_writer(&self) -> bool {
+        !self.writers.is_empty()
+    }
+
+    fn add_reported(&mut self, reports: &BTreeMap<String, Report>) {
+        let (mut unvisited, mut seen) = (vec![&self.topic], BTreeSet::new());
+        while let Some(topic) = unvisited.pop() {
+            for (job, report) in reports
+                .iter()
+                .filter(|it| it.1.writes(topic) && seen.insert(it.0))
+            {
+                self.writers
+                    .extend((*topic == self.topic).then(|| Writer::of(job)));
+                self.jobs.entry(Writer::of(job)).or_default();
+                unvisited.extend(report.inputs.iter().flatten());
+            }
+        }
+    }
+
+    /// Returns the notices for the readers of `table`.
+    pub(super) fn notices(
+        mut self,
+        table: &str,
+        pool: Option<&JobStates>,
+        shows_causes: bool,
+    ) -> Vec<String> {
+        if let Some(pool) = pool.filter(|_| !self.is_stored) {
+            self.add_reported(pool.reports());
+        }
+        let mut notices = Vec::new();
+        for (job, state) in &self.jobs {
+            let is_retired = state
+                .as_ref()
+                .is_some_and(|it| it.activity == Activity::Retired);
+            let pool = pool.filter(|_| job.is_local() && !is_retired);
+            let report = pool.and_then(|it| it.report(&job.job));
+            let (stop, caveats) = condition(state.as_ref(), report.as_ref());
+            let (stop, since, cause) = match pool.and_then(|it| it.stop(&job.job)) {
+                // The copy of the reports may be older than the state.
+                Some((how, event))
+                    if stop.is_some()
+                        || !["has failed", "is interrupted"].contains(&how)
+                        || state
+                            .as_ref()
+                            .is_none_or(|it| it.at_ms <= event.last_at_ms()) =>
+                {
+                    (Some(how), Some(clock::format_ms(event.at_ms)), event.error)
+                }
+                _ => (
+                    stop,
+                    None,
+                    report.as_ref().and_then(|it| it.status.error.clone()),
+                ),
+            };
+            let shown = |cause: Option<String>| {
+                cause
+                    .filter(|_| shows_causes)
+                    .map(|it| format!(": {it}"))
+                    .unwrap_or_default()
+            };
+            let effect = match (self.writers.contains(job), since) {
+                (true, Some(time)) => format!("has not been updated since {time}"),
+                (true, None) => "is not being updated".to_owned(),
+                (false, Some(time)) => format!("lacks that job's changes since {time}"),
+                (false, None) => "lacks that job's latest changes".to_owned(),
+            };
+            notices.extend(
+                stop.map(|how| format!("{job} {how}, so table `{table}` {effect}{}", shown(cause))),
+            );
+
+            let Caveats {
+                incomplete,
+                has_set_aside,
+                lacks_expired_rows,
+                is_outdated,
+                suspected_losses,
+            } = caveats;
+            notices.extend(incomplete.map(|it| {
+                format!("table `{table}` is incomplete, because {job} has not caught up: {it}")
+            }));
+            notices.extend(has_set_aside.then(|| {
+                format!("{job} has set bad records aside, so table `{table}` may lack rows")
+            }));
+            notices.extend(lacks_expired_rows.then(|| format!("rows had expired before {job} could read them, so table `{table}` may lack rows")));
+            let obstacle = report
+                .filter(|it| it.caveats.is_outdated)
+                .and_then(|it| it.warnings.into_iter().next());
+            if is_outdated || obstacle.is_some() {
+                notices.push(format!(
+                    "{job} is outdated, so table `{table}` may differ from its query{}",
+                    shown(obstacle)
+                ));
+            }
+            notices.extend(suspected_losses.iter().map(|it| {
+                format!("table `{table}` may differ from its query; {job} reports: {it}")
+            }));
+        }
+        notices
+    }
+}
+
+/// Returns how a job has stopped, if it has, and its caveats.
+fn condition(state: Option<&State>, report: Option<&Report>) -> (Option<&'static str>, Caveats) {
+    // A worker of release 0.5.0 stores no state.
+    let is_current = |state: &&State| {
+        report.is_none_or(|it| it.inputs.is_some() || it.reported_at_ms < state.at_ms)
+    };
+    let (activity, mut caveats) = match (state.filter(is_current), report) {
+        (Some(state), _) => (state.activity, state.caveats.clone()),
+        (
+            None,
+            Some(Report {
+                status, caveats, ..
+            }),
+        ) => {
+            let activity = match status.phase {
+                Phase::Running if status.error.is_some() => Activity::Blocked,
+                Phase::Starting | Phase::Restoring | Phase::Running => Activity::Running,
+                Phase::Finished => Activity::Finished,
+                Phase::Stopped => Activity::Stopped,
+                Phase::Failed => Activity::Failed,
+            };
+            (activity, caveats.clone())
+        }
+        (None, None) => return (None, Caveats::default()),
+    };
+    // A job has no caveats of its own until it is claimed.
+    let is_starting = |it: &Report| {
+        it.status.phase == Phase::Starting
+            && state.is_none_or(|state| state.at_ms < it.reported_at_ms - BACKFILL_WAIT_MS)
+    };
+    if activity == Activity::Running && report.is_some_and(is_starting) {
+        caveats
+            .incomplete
+            .get_or_insert_with(|| "it is starting".to_owned());
+    }
+    let stop = match activity {
+        Activity::Running
+            if state.is_some_and(State::is_overdue) && !report.is_some_and(Report::is_active) =>
+        {
+            Some("has lost its worker")
+        }
+        Activity::Running | Activity::Finished => None,
+        Activity::Blocked => Some("is stopped by an error"),
+        Activity::Interrupted => Some("is interrupted"),
+        Activity::Failed => Some("has failed"),
+        Activity::Stopped => Some("is paused or stopped"),
+        Activity::Retired => Some("was deleted or has other tables now"),
+    };
+    (stop, caveats)
+}

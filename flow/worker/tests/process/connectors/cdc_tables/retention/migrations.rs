@@ -1,0 +1,96 @@
+//! Captured tables and their views follow the migrations of their database.
+
+use super::super::Database;
+use super::site::Site;
+use crate::connectors::mysql::Flavor;
+
+/// Waits until a query of `t` gives what the database does, and so does its view `name`.
+#[track_caller]
+fn agree(site: &Site, name: &str, query: &str) {
+    let (expected, own) = (
+        site.database.sql(query),
+        query.replace("FROM t", &format!("FROM {}", site.typed("t"))),
+    );
+    site.gives(&own, &expected);
+    site.sql(&format!(
+        "CREATE MATERIALIZED VIEW IF NOT EXISTS {name} AS {own}"
+    ));
+    site.gives(&format!("SELECT * FROM {name} ORDER BY 1"), &expected);
+}
+
+fn migrate(database: Database, partitions: i32, steps: &[&str]) {
+    let site = Site::start(database);
+    site.database
+        .sql("CREATE TABLE t (id int PRIMARY KEY, v decimal(6, 1))");
+    site.broker.create(&site.topic("t"), partitions);
+    site.capture("shop", "shop", "tables: [t], topic-per-table: true");
+    let total = "SELECT count(*) AS n FROM t";
+    agree(&site, "counted", total);
+    site.database
+        .sql("INSERT INTO t VALUES (1, 10), (2, 20), (3, 30), (4, 40)");
+    let sum = "SELECT count(*) AS n, sum(v) AS v FROM t";
+    for step in ["DELETE FROM t WHERE id = 4"].iter().chain(steps) {
+        site.database.sql(step);
+        agree(&site, "counted", total);
+        agree(&site, "total", sum);
+        agree(&site, "copied", "SELECT id, v FROM t ORDER BY 1");
+    }
+    site.database
+        .sql("ALTER TABLE t RENAME COLUMN id TO num; INSERT INTO t VALUES (9, 90)");
+    agree(&site, "total", sum);
+    agree(&site, "later", sum);
+    crate::harness::wait_until("the view of the former column has a notice", || {
+        site.sql("SELECT * FROM copied").contains("is outdated")
+    });
+
+    site.flow("pause shop").succeeds();
+    assert!(
+        site.sql("SELECT * FROM total")
+            .contains("job 'shop' is paused")
+    );
+}
+
+#[test]
+fn views_follow_the_migrations_of_postgres() {
+    migrate(
+        Database::postgres(""),
+        3,
+        &[
+            "ALTER TABLE t ALTER id TYPE bigint; INSERT INTO t VALUES (3000000000, 1)",
+            "ALTER TABLE t ALTER v TYPE numeric(12, 3); INSERT INTO t VALUES (5, 0.125)",
+            "ALTER TABLE t RENAME TO u; INSERT INTO u VALUES (6, 6); ALTER TABLE u RENAME TO t",
+        ],
+    );
+}
+
+#[test]
+fn views_follow_the_migrations_of_mysql() {
+    migrate(
+        Database::mysql(Flavor::MySql, ""),
+        1,
+        &["ALTER TABLE t MODIFY id bigint; INSERT INTO t VALUES (3000000000, 1)"],
+    );
+}
+
+#[test]
+fn values_keep_the_meaning_that_they_have_in_postgres() {
+    let site = Site::start(Database::postgres(""));
+    site.database.sql("CREATE TYPE level AS ENUM ('low', 'it''s', 'high'); CREATE DOMAIN code AS char(6);
+        CREATE TABLE t (id int PRIMARY KEY, status code, lvl level, took interval, ts timestamp, tz timestamptz, d date);
+        INSERT INTO t VALUES (1, 'paid', 'low', '9 days', 'infinity', 'infinity', 'infinity'), (2, 'paid', 'high', '10 days', '2024-01-31', NULL, '2024-01-31'),
+            (3, 'open', 'low', '1 hour', '-infinity', '-infinity', '-infinity')");
+    site.capture("shop", "shop", "tables: [t], topic-per-table: true");
+    let greatest =
+        "SELECT max(lvl) AS lvl, max(took) AS took, max(ts) AS ts FROM t WHERE status = 'paid'";
+    agree(&site, "greatest_values", greatest);
+    agree(&site, "times", "SELECT id, lvl, tz, d, ts + INTERVAL '1' DAY AS later, CAST(ts AS date) AS dated, date_trunc('month', ts) AS cut, ts = 'infinity' AS is_open,
+        d > DATE '9999-12-31' AS is_far, EXTRACT(YEAR FROM NULLIF(NULLIF(ts, 'infinity'), '-infinity')) AS y FROM t ORDER BY 1");
+    site.gives("SELECT max(lvl) FROM times", "high");
+    site.psql("SELECT later - cut FROM times")
+        .fails_with("NULLIF(x, 'infinity')");
+
+    site.database.sql("ALTER TYPE level ADD VALUE 'acute'");
+    site.database.sql("UPDATE t SET lvl = 'acute' WHERE id = 1");
+    agree(&site, "greatest_values", greatest);
+    site.gives("SELECT max(lvl) FROM times", "acute");
+}
