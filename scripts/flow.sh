@@ -63,7 +63,7 @@ case "${1:-}" in
         "$root/scripts/setup.sh" flow-test >&2
         venv=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")/flow-lint
         [ -x "$venv/bin/mypy" ] || { python3 -m venv "$venv" && "$venv/bin/pip" install --quiet 'ruff==0.14.*' 'mypy==1.*'; }
-        "$venv/bin/ruff" check --quiet --no-cache "$root/flow" "$root/crates/released"
+        "$venv/bin/ruff" check --quiet --no-cache "$root/flow" "$root/crates/released" "$root/deploy"
         "$venv/bin/mypy" --strict --ignore-missing-imports --cache-dir "$venv/cache" "$root/flow/worker/tests/process/iceberg/peers/lake.py"
         exec "$venv/bin/mypy" --strict --cache-dir "$venv/cache" "$root/crates/released/list_items.py" "$root/flow/udf/src/driver.py" "$root/flow/udf/src/flink/pyflink_driver.py" "$root"/flow/worker/src/commands/templates/*.py
         ;;

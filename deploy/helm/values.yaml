@@ -9,6 +9,32 @@ imagePullSecrets: []
 replicas: 3
 clusterDomain: cluster.local
 
+tls:
+  # An existing TLS secret, with tls.crt, tls.key and ca.crt. It gives all listeners TLS, and renewals apply.
+  secret: ""
+auth:
+  # An existing secret with the username and the password of the first user. It gives all listeners SASL and ACLs.
+  secret: ""
+
+# Gives each node a service for outside clients, and advertises its address.
+external:
+  # NodePort or LoadBalancer.
+  type: ""
+  # The advertised name, in which {id} is the node's id. Node ports default to the IPv4 address of the pod's machine.
+  host: ""
+  # Node 0 has this node port, node 1 the next, and so on.
+  firstNodePort: 30100
+  # These may contain {id} too.
+  annotations: {}
+
+# The lists topics, users, acls and quotas of `thalweg apply` go here. They are applied after each installation and upgrade.
+apply:
+  # Existing secrets with passwords, each mounted at /etc/thalweg/secrets/NAME.
+  secrets: []
+  # The kinds whose unlisted entries are deleted: topics, configs, users, acls and quotas.
+  prune: []
+
+# For security settings of your own in `config`.
 # Security protocols of the listeners CLIENT (9092) and CONTROLLER (9093): PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
 clientProtocol: PLAINTEXT
 controllerProtocol: PLAINTEXT
@@ -43,7 +69,7 @@ minReadySeconds: 30
 maintenance:
   # The longest wait. 0 turns it off.
   waitSeconds: 120
-  # Needed unless clientProtocol is PLAINTEXT: the Kafka client properties of a principal with ALTER on the cluster,
+  # Needed if you set clientProtocol: the Kafka client properties of a principal with ALTER on the cluster,
   # such as /etc/thalweg/secrets/admin/client.properties.
   clientProperties: ""
 
@@ -52,6 +78,16 @@ requireSeparateHosts: true
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
+podLabels: {}
+# An existing service account, such as one with an IAM role for tiered storage.
+serviceAccountName: ""
+env: []
+envFrom: []
+volumes: []
+volumeMounts: []
+# Any entry here removes the default user and groups, which are 1000. On OpenShift, set runAsNonRoot: true.
+podSecurityContext: {}
+securityContext: {}
 
 # Workers run stream processing jobs and the console's SQL. Build their image with docker/build-flow.sh.
 workers:
@@ -75,7 +111,7 @@ workers:
   serviceAccountName: ""
   # The local copy of the jobs' state. A new pod restores it from the brokers.
   stateSizeLimit: 20Gi
-  # Each job may use 512 MB, and all queries together 256 MB.
+  # Each job may use 512 MB, and all queries together 256 MB, but at most a half and a quarter of a memory limit.
   resources:
     requests:
       cpu: 500m
@@ -83,3 +119,6 @@ workers:
   nodeSelector: {}
   tolerations: []
   podAnnotations: {}
+  podLabels: {}
+  podSecurityContext: {}
+  securityContext: {}

@@ -5,3 +5,7 @@ scrape_configs:
   - job_name: thalweg
     static_configs:
       - targets: ["thalweg:9644"]
+  # This finds the workers of a service `thalweg-flow` that have --metrics 0.0.0.0:9645, if there are any.
+  - job_name: thalweg-flow
+    dns_sd_configs:
+      - {names: [thalweg-flow], type: A, port: 9645}

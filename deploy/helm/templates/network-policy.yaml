@@ -18,6 +18,8 @@ spec:
             matchLabels: {{- include "thalweg.labels" $ | nindent 14 }}
         - podSelector:
             matchLabels: {{- include "thalweg.workerLabels" $ | nindent 14 }}
+        - podSelector:
+            matchLabels: {{- include "thalweg.applyLabels" $ | nindent 14 }}
         {{- range . }}
         - {{ toJson . }}
         {{- end }}

@@ -1,5 +1,5 @@
 {{- $maintenance := .Values.maintenance | default dict }}
-{{- $canConnect := or (eq .Values.clientProtocol "PLAINTEXT") $maintenance.clientProperties }}
+{{- $canConnect := or (include "thalweg.canConnect" .) $maintenance.clientProperties }}
 {{- $waitSeconds := ternary (int $maintenance.waitSeconds) 0 (and (gt (int .Values.replicas) 1) (not (empty $canConnect))) }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -17,8 +17,11 @@ spec:
   template:
     metadata:
       labels: {{- include "thalweg.labels" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations:
-        checksum/config: {{ include (print .Template.BasePath "/config.yaml") . | sha256sum }}
+        checksum/config: {{ include "thalweg.settings" . | sha256sum }}
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
@@ -26,17 +29,14 @@ spec:
       # A service named kafka would set KAFKA_PORT, which is read as a setting.
       enableServiceLinks: false
       automountServiceAccountToken: false
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ . | quote }}
+      {{- end }}
       terminationGracePeriodSeconds: {{ add 60 $waitSeconds }}
       imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
       nodeSelector: {{ toJson .Values.nodeSelector }}
       tolerations: {{ toJson .Values.tolerations }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+      securityContext: {{ include "thalweg.podSecurityContext" .Values }}
       {{- if .Values.requireSeparateHosts }}
       affinity:
         podAntiAffinity:
@@ -63,12 +63,39 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: KAFKA_NODE_ID
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            {{- $outside := "" }}
+            {{- if (.Values.external).type }}
+            {{- $host := .Values.external.host | default "$(HOST_IP)" | replace "{id}" "$(KAFKA_NODE_ID)" }}
+            {{- $outside = printf "OUTSIDE://%s:${dir:/etc/thalweg/config:outside-port-$(KAFKA_NODE_ID)}," $host }}
+            - name: HOST_IP
+              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+            {{- end }}
             - name: KAFKA_ADVERTISED_LISTENERS
-              value: CLIENT://$(POD_NAME).{{ include "thalweg.domain" . }}:9092,CONTROLLER://$(POD_NAME).{{ include "thalweg.domain" . }}:9093
+              value: CLIENT://$(POD_NAME).{{ include "thalweg.domain" . }}:9092,{{ $outside }}CONTROLLER://$(POD_NAME).{{ include "thalweg.domain" . }}:9093
             {{- if .Values.racks.enabled }}
             - name: KAFKA_BROKER_RACK
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ .Values.racks.label }}']"}}
             {{- end }}
+            {{- if and $canConnect (or $maintenance.clientProperties (ne (include "thalweg.clientProtocol" .) "PLAINTEXT")) }}
+            # These two are for the hook below, and for commands in `kubectl exec`.
+            - name: THALWEG_BOOTSTRAP
+              value: $(POD_NAME).{{ include "thalweg.domain" . }}:9092
+            - name: THALWEG_CONFIG
+              value: {{ $maintenance.clientProperties | default "/etc/thalweg/config/client.properties" | quote }}
+            {{- end }}
+            {{- with $secret := (.Values.auth).secret }}
+            # The first pair creates the SCRAM user of a new cluster, and the second is the nodes' own login.
+            {{- range list "INTER_BROKER" "CONTROLLER" }}
+            - name: KAFKA_{{ . }}_USER
+              valueFrom: {secretKeyRef: {name: {{ $secret | quote }}, key: username}}
+            - name: KAFKA_{{ . }}_PASSWORD
+              valueFrom: {secretKeyRef: {name: {{ $secret | quote }}, key: password}}
+            {{- end }}
+            {{- end }}
+            {{- range .Values.env }}
+            - {{ toJson . }}
+            {{- end }}
+          envFrom: {{ toJson (.Values.envFrom | default list) }}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: controller, containerPort: 9093}
@@ -80,10 +107,7 @@ spec:
                 # The node's id comes from KAFKA_NODE_ID.
                 command:
                   - /thalweg
-                  - -b={{ include "thalweg.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:9092
-                  {{- with $maintenance.clientProperties }}
-                  - {{ printf "--command-config=%s" . | quote }}
-                  {{- end }}
+                  - -b={{ include "thalweg.bootstrap" . }}
                   - cluster
                   - maintenance
                   - --until-restart
@@ -105,13 +129,13 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          securityContext: {{ include "thalweg.securityContext" .Values }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/thalweg}
-            - {name: config, mountPath: /etc/thalweg/config, readOnly: true}
+            {{- include "thalweg.mounts" . | nindent 12 }}
+            {{- range .Values.volumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
             - {name: tmp, mountPath: /tmp}
             {{- range $index, $name := .Values.secrets }}
             - {name: secret-{{ $index }}, mountPath: /etc/thalweg/secrets/{{ $name }}, readOnly: true}
@@ -119,6 +143,15 @@ spec:
       volumes:
         - name: config
           configMap: {name: {{ include "thalweg.name" . }}}
+        {{- range $volume, $secret := dict "tls" (.Values.tls).secret "auth" (.Values.auth).secret }}
+        {{- if $secret }}
+        - name: {{ $volume }}
+          secret: {secretName: {{ $secret | quote }}, defaultMode: 0440}
+        {{- end }}
+        {{- end }}
+        {{- range .Values.volumes }}
+        - {{ toJson . }}
+        {{- end }}
         - name: tmp
           emptyDir: {}
         {{- range $index, $name := .Values.secrets }}

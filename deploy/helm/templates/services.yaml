@@ -23,6 +23,6 @@ spec:
     - {name: kafka, port: 9092}
     - {name: controller, port: 9093}
     - {name: metrics, port: 9644}
-    {{- if contains "SSL" .Values.clientProtocol }}
+    {{- if contains "SSL" (include "thalweg.clientProtocol" .) }}
     - {name: https, port: 9643}
     {{- end }}

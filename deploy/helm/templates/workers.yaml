@@ -1,9 +1,13 @@
 {{- /* An upgrade with --reuse-values from a chart without workers has no such values. */}}
 {{- $workers := .Values.workers | default dict }}
 {{- if $workers.replicas }}
-{{- if and (ne .Values.clientProtocol "PLAINTEXT") (not $workers.clientSecret) }}
-{{- fail "workers.clientSecret is required unless clientProtocol is PLAINTEXT" }}
+{{- if not (or (include "thalweg.canConnect" .) $workers.clientSecret) }}
+{{- fail "workers.clientSecret is required if clientProtocol has TLS without tls.secret, or SASL without auth.secret" }}
 {{- end }}
+{{- $sharesLogin := and (not $workers.clientSecret) (or (.Values.tls).secret (.Values.auth).secret) }}
+{{- /* A table gets the worker's credentials if it names the service in any of these ways. */}}
+{{- $service := printf "%s.%s" (include "thalweg.name" .) .Release.Namespace }}
+{{- $bootstrap := printf "%s,%s.svc:9092,%s:9092,%s:9092" (include "thalweg.bootstrap" .) $service $service (include "thalweg.name" .) }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -16,6 +20,9 @@ spec:
   template:
     metadata:
       labels: {{- include "thalweg.workerLabels" . | nindent 8 }}
+        {{- with $workers.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       annotations: {{ toJson $workers.podAnnotations }}
     spec:
       enableServiceLinks: false
@@ -28,12 +35,7 @@ spec:
       imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
       nodeSelector: {{ toJson $workers.nodeSelector }}
       tolerations: {{ toJson $workers.tolerations }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        seccompProfile: {type: RuntimeDefault}
+      securityContext: {{ include "thalweg.podSecurityContext" $workers }}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -44,11 +46,22 @@ spec:
         - name: worker
           image: {{ printf "%s:%s" $workers.image.repository (toString $workers.image.tag) | quote }}
           imagePullPolicy: {{ $workers.image.pullPolicy }}
-          env: {{ toJson ($workers.env | default list) }}
+          {{- $env := dict "THALWEG_BOOTSTRAP" $bootstrap }}
+          {{- if or $workers.clientSecret $sharesLogin }}
+          {{- $_ := set $env "THALWEG_CONFIG" (printf "/etc/thalweg/%s/client.properties" (ternary "config" "client" (empty $workers.clientSecret))) }}
+          {{- end }}
+          env:
+            {{- range $workers.env }}
+            {{- $_ := unset $env .name }}
+            - {{ toJson . }}
+            {{- end }}
+            {{- range $name, $value := $env }}
+            - {name: {{ $name }}, value: {{ $value | quote }}}
+            {{- end }}
           envFrom: {{ toJson ($workers.envFrom | default list) }}
           args:
             - worker
-            - --bootstrap={{ include "thalweg.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:9092
+            - --bootstrap={{ $bootstrap }}
             - --state-dir=/var/lib/thalweg-flow/state
             - --metrics=0.0.0.0:9645
             {{- if $workers.clientSecret }}
@@ -59,7 +72,9 @@ spec:
             - --arrow=0.0.0.0:9670
             - --query-cert=/etc/thalweg/query/tls.crt
             - --query-key=/etc/thalweg/query/tls.key
+            {{- if not (join " " $workers.args | contains "--query-sasl") }}
             - --query-users=/etc/thalweg/query/users
+            {{- end }}
             {{- end }}
             {{- range $workers.args }}
             - {{ . | quote }}
@@ -70,15 +85,17 @@ spec:
             - {name: postgres, containerPort: 9650}
             - {name: arrow, containerPort: 9670}
             {{- end }}
+          # A worker serves its metrics before it has reached the brokers.
+          startupProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 2
+            failureThreshold: 300
           readinessProbe:
             httpGet: {path: /metrics, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
           resources: {{ toJson $workers.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          securityContext: {{ include "thalweg.securityContext" $workers }}
           volumeMounts:
             - {name: state, mountPath: /var/lib/thalweg-flow}
             {{- if $workers.clientSecret }}
@@ -87,12 +104,18 @@ spec:
             {{- if $workers.querySecret }}
             - {name: query, mountPath: /etc/thalweg/query, readOnly: true}
             {{- end }}
+            {{- if $sharesLogin }}
+            {{- include "thalweg.mounts" . | nindent 12 }}
+            {{- end }}
             {{- range $workers.volumeMounts }}
             - {{ toJson . }}
             {{- end }}
       volumes:
         {{- range $workers.volumes }}
         - {{ toJson . }}
+        {{- end }}
+        {{- if $sharesLogin }}
+        {{- include "thalweg.clientVolumes" . | nindent 8 }}
         {{- end }}
         - name: state
           emptyDir: {sizeLimit: {{ $workers.stateSizeLimit | quote }}}
