@@ -145,6 +145,7 @@ pub struct Output {
     chunks: mpsc::UnboundedSender<((Chunk, Attachment), OwnedSemaphorePermit)>,
     room: Arc<Semaphore>,
     progress: watch::Sender<Progress>,
+    is_in_snapshot: watch::Sender<bool>,
 }
 
 /// The runtime's end of the queue.
@@ -153,6 +154,7 @@ pub struct Input {
     room: Arc<Semaphore>,
     /// What the source last reported.
     pub progress: watch::Receiver<Progress>,
+    is_in_snapshot: watch::Receiver<bool>,
 }
 
 /// An empty queue.
@@ -162,11 +164,13 @@ pub fn queue() -> (Output, Input) {
         chunks: sender,
         room: Arc::new(Semaphore::new(QUEUE_BYTES_MAX)),
         progress: watch::Sender::default(),
+        is_in_snapshot: watch::Sender::default(),
     };
     let input = Input {
         chunks,
         room: Arc::clone(&output.room),
         progress: output.progress.subscribe(),
+        is_in_snapshot: output.is_in_snapshot.subscribe(),
     };
     (output, input)
 }
@@ -196,6 +200,12 @@ impl Output {
         self.progress.send_modify(|state| state.is_connected = true);
     }
 
+    /// Says whether the chunks so far lack rows that a snapshot has yet to send.
+    #[doc(hidden)]
+    pub fn set_in_snapshot(&self, is_in_snapshot: bool) {
+        self.is_in_snapshot.send_replace(is_in_snapshot);
+    }
+
     #[doc(hidden)]
     pub fn set_lag(&self, lag: u64) {
         self.progress.send_modify(|state| state.lag = lag);
@@ -212,6 +222,12 @@ impl Input {
     #[doc(hidden)]
     pub async fn next_attached(&mut self) -> Option<(Chunk, Attachment)> {
         self.chunks.recv().await.map(|(chunk, _)| chunk)
+    }
+
+    /// Whether the chunks so far lack rows that a snapshot has yet to send.
+    #[doc(hidden)]
+    pub fn is_in_snapshot(&self) -> bool {
+        *self.is_in_snapshot.borrow()
     }
 
     /// Whether the source will soon have to wait.

@@ -15,6 +15,6 @@ pub use connector::{Capabilities, ConsoleAccess, Output, TableConnector, default
 pub use context::Context;
 pub use options::{CHECKPOINT_INTERVAL, MACHINE_ZONE, TypedOptions, machine_zone};
 pub use sink::{Sink, TableStatus};
-#[doc(hidden)]
-pub use source::Intake;
 pub use source::{Availability, Emit, PartitionOffsets, RepairStep, Source, StoredKeys};
+#[doc(hidden)]
+pub use source::{CommitNumbers, Cut, Intake, Transactional};

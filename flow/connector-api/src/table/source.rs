@@ -86,6 +86,45 @@ pub struct StoredKeys<'a> {
     pub keys: Box<dyn Iterator<Item = Result<Vec<u8>>> + 'a>,
 }
 
+/// A commit number for each database source, by the id of that source.
+#[doc(hidden)]
+pub type CommitNumbers = BTreeMap<u64, u64>;
+
+/// What the rows that a source has emitted amount to. A job goes by the greatest of its sources.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cut {
+    /// They are a state that the table has had, as far as the source can tell.
+    #[default]
+    Whole,
+    /// They end within a transaction, or within the compacted history of transactions.
+    InTransaction,
+    /// They are some of the rows that the table had at the job's first start.
+    Backfill,
+    /// They are some of those rows, and a replay up to the same offsets would give other ones.
+    AtomicBackfill,
+}
+
+/// A source whose records can name the commit of the database source that wrote them.
+///
+/// The job reads in rounds. It admits the same commits in all its sources, and reads until none of
+/// them is in the round any more.
+#[doc(hidden)]
+pub trait Transactional {
+    /// Returns the source id and the number of the last commit that was read in each partition.
+    fn last_commits(&self) -> Vec<(u64, u64)>;
+
+    /// Returns the last fetched commit of each partition that waits to be admitted.
+    fn waiting_commits(&self) -> Vec<(u64, u64)>;
+
+    /// Begins a round up to these commits, of each of which the job has seen a committed record.
+    /// The limits for other database sources stay. Before the first call, no record waits.
+    fn admit(&mut self, commits: &CommitNumbers) -> Result<()>;
+
+    /// Whether a record of an admitted commit may still be unread.
+    fn is_in_round(&self) -> bool;
+}
+
 /// Reads a table. It never waits for records; the thread that opened it is unparked when some
 /// arrive.
 pub trait Source {
@@ -133,6 +172,34 @@ pub trait Source {
     #[doc(hidden)]
     fn on_replayed(&mut self, _outcome: Result<(), String>) -> Result<()> {
         Ok(())
+    }
+
+    /// Returns the source if its records can name their commits.
+    #[doc(hidden)]
+    fn transactional(&mut self) -> Option<&mut dyn Transactional> {
+        None
+    }
+
+    /// Lets a new source leave out the changes that later ones supersede. It precedes all reads.
+    #[doc(hidden)]
+    fn start_from_current_rows(&mut self) {}
+
+    /// Returns what the rows so far amount to.
+    #[doc(hidden)]
+    fn cut(&self) -> Cut {
+        Cut::Whole
+    }
+
+    /// Says what the job is doing while its results are incomplete. The table's name follows.
+    #[doc(hidden)]
+    fn incomplete(&self) -> Option<&'static str> {
+        None
+    }
+
+    /// Returns the losses by compaction that could be neither repaired nor ruled out.
+    #[doc(hidden)]
+    fn suspected_losses(&self) -> Vec<String> {
+        Vec::new()
     }
 
     /// Asks it to emit at most so many rows at once.

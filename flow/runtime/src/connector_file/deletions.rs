@@ -7,9 +7,9 @@ use flow_connector_api::sink::{Deletions, Tombstone};
 use flow_connector_api::source::position;
 use flow_connector_api::table_job::Interruption;
 use flow_connector_api::{Record, Result};
-use flow_kafka::client::{
-    CleanupPolicy, ExpiryWatch, Hole, Offsets, Polled, Removals, SharedKeys, WholeTopic,
-    has_reached, list_offsets,
+use flow_kafka::client::{Offsets, Polled, has_reached, list_offsets};
+use flow_kafka::reconcile::{
+    CleanupPolicy, Consumer, Evidence, ExpiryWatch, Hole, Obstacle, Removals, WholeTopic,
 };
 use serde_json::json;
 use thalweg_client::{OffsetAt, TopicPartition};
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::Runtime;
 use super::chain::Chain;
-use super::repair::{Doubt, NEW_TOPIC, Repair, check_tables, has_tables, note_table, transformed};
+use super::repair::{Doubt, Repair, has_tables, report, transformed};
 use super::written_keys::WrittenKeys;
 use crate::retention::Losses;
 
@@ -30,8 +30,6 @@ const KEYS_UNTIL: &str = "keys until";
 const STORED_TIME_STEP_MS: i64 = 600_000;
 /// How often a sink without stored keys looks whether its topic is compacted now.
 const POLICY_INTERVAL: Duration = Duration::from_secs(10);
-const COPY_AGAIN: &str =
-    "empty the destination, and use --reset with `meta.consumer.offset.start: beginning`";
 
 /// Follows the input of a sink that deletes rows.
 pub(super) struct DeletionWatch {
@@ -161,11 +159,11 @@ impl DeletionWatch {
     /// a commit must come first.
     pub(super) async fn check(
         &mut self,
-        runtime: &Runtime<'_>,
+        runtime: &mut Runtime<'_>,
         polled: &Polled,
         lacks_from: Option<i64>,
     ) -> Result<bool> {
-        let (context, client) = (runtime.context, &runtime.claim.client);
+        let (context, client) = (runtime.context, &runtime.claim.client.clone());
         let (topic, mut hole) = (&context.topic, Hole::Filtered);
         if let Some(offset) = lacks_from {
             let partition = TopicPartition::new(&**topic, polled.partition);
@@ -184,17 +182,18 @@ impl DeletionWatch {
             }
         }
         if self.has_changes && hole == Hole::Keyless {
-            context.gap(format_args!(
-                "compaction has removed an unread record without a key from topic '{topic}'; {NEW_TOPIC}"
-            ))?;
+            report(runtime, Evidence::Proven, &Obstacle::KeylessRecord)?;
         }
+
         let has_tables = has_tables(&*self.format);
         if self.keys.is_some() {
             let is_doubtful = hole > Hole::Replaced || (hole == Hole::Replaced && has_tables);
-            self.doubt.lacks_deletions |= hole > Hole::Earlier;
-            self.doubt
-                .holes
-                .extend((hole > Hole::Replaced).then_some(polled.partition));
+            self.doubt.lacks_deletions |= hole.evidence() > Evidence::None;
+            if hole > Hole::Replaced {
+                self.doubt.is_suspected = hole.evidence() == Evidence::Suspected
+                    && (self.doubt.is_suspected || self.doubt.holes.is_empty());
+                self.doubt.holes.insert(polled.partition);
+            }
             if is_doubtful && !self.doubt.until.contains_key(&polled.partition) {
                 let partition = &BTreeMap::from([(polled.partition, ())]);
                 let end = list_offsets(client, topic, partition, OffsetAt::LastStable);
@@ -203,28 +202,14 @@ impl DeletionWatch {
             return Ok(is_doubtful);
         } else if self.has_changes && self.reported < self.hole {
             if std::mem::replace(&mut self.reported, self.hole) == Hole::Filtered && has_tables {
-                let (mut whole, mut keys) = (
-                    WholeTopic::open(client, topic, true).await?,
-                    SharedKeys::default(),
-                );
-                while let Some(responses) = whole.read().await? {
-                    let records = responses.iter().flat_map(|it| &it.records);
-                    records.for_each(|it| note_table(&mut keys, it));
+                let mut whole = WholeTopic::open(client, topic, true).await?;
+                whole.include_tables(client).await?;
+                whole.finish().await?;
+                if whole.survey.has_shared_keys() {
+                    report(runtime, Evidence::Proven, &Obstacle::SharedKeys)?;
                 }
-                check_tables(context, &keys)?;
             }
-            let doubt = format!(
-                "topic '{topic}' lacks unread records, so the destination may keep deleted rows"
-            );
-            if self.hole >= Hole::Overdue {
-                context.gap(format_args!(
-                    "{doubt}: their tombstones have had time to expire; {COPY_AGAIN}"
-                ))?;
-            } else if self.hole == Hole::Unobserved {
-                context.log(format_args!(
-                    "warning: {doubt} if delete.retention.ms was shorter than the sink's pause"
-                ));
-            }
+            report(runtime, self.hole.evidence(), &Obstacle::NoStoredKeys)?;
         }
         Ok(false)
     }
@@ -275,10 +260,7 @@ impl DeletionWatch {
                 "the transforms do not pass on a deletion that has only its key"
             }
             Some(Tombstone::Ambiguous) if follows_hole && self.hole > Hole::Filtered => {
-                runtime.context.gap(format_args!(
-                    "compaction has removed a deletion, and its tombstone fits several tables; capture each \
-                     table into a new topic of its own, {COPY_AGAIN}"
-                ))?;
+                Consumer::Sink.report_proven(runtime.context, &Obstacle::AmbiguousTombstone)?;
                 return Ok(Vec::new());
             }
             Some(Tombstone::Ambiguous | Tombstone::Unknown | Tombstone::NeedsTopic) => {

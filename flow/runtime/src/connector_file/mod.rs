@@ -2,6 +2,7 @@
 //! bad records, retries and status reports, and its changelog fences the connector.
 
 mod chain;
+mod commit_stamps;
 mod deletions;
 mod graph;
 mod order;
@@ -22,6 +23,7 @@ use flow_connector_api::source::Positions;
 use flow_connector_api::table_job::{Interruption, TICK};
 use flow_connector_api::{Context, Record, Secrets};
 use flow_kafka::client::{Start, TopicWriter, WriterOptions};
+use flow_kafka::reconcile::SUSPECTED_LOSS;
 use flow_state::epoch::{Epoch, Route};
 use flow_state::names::client_id;
 use flow_state::{Checkpoints, Error, LocalStore, Position, Result, clock};
@@ -255,6 +257,9 @@ impl Runtime<'_> {
         if since >= TICK * 5 {
             self.sampled = clock::now();
             self.graph.sample(since);
+            let loss = self.positions.get(SUSPECTED_LOSS).and_then(Value::as_str);
+            self.control
+                .set_suspected_losses(Vec::from_iter(loss.map(str::to_owned)));
         }
         self.control.status.send_modify(|status| {
             (status.rows_in, status.rows_out) = (self.rows_in, self.rows_out);

@@ -9,14 +9,10 @@ use std::hash::BuildHasher;
 use flow_connector_api::sink::Deletions;
 use flow_connector_api::source::position;
 use flow_connector_api::{Record, Result};
-use flow_kafka::client::{
-    KeySigns, Merge, Offsets, Polled, Run, Survey, TopicReader, TruncationOrder, WholeTopic,
-    list_offsets,
-};
-use thalweg_client::OffsetAt;
+use flow_kafka::client::{Offsets, Polled, TopicReader};
+use flow_kafka::reconcile::{Consumer, Merge, MovedKeys, Obstacle, Run, TruncationOrder};
 
 use super::Runtime;
-use super::repair::NEW_TOPIC;
 
 const TIMES: &str = "times";
 
@@ -33,9 +29,8 @@ pub(super) struct Order {
     times: TruncationOrder,
     /// Whether the sink reads all partitions, so that a `TRUNCATE` concerns no other sink's rows.
     reads_all: bool,
-    /// Until the sink has caught up. Added partitions restart it, so moved keys are in that backlog.
-    signs: Option<KeySigns>,
-    survey: Option<Survey>,
+    /// The check of the backlog, until the sink has caught up.
+    moved_keys: Option<MovedKeys>,
 }
 
 impl Order {
@@ -46,15 +41,20 @@ impl Order {
         offsets: &Offsets,
     ) -> Result<Self> {
         let (client, topic) = (&runtime.claim.client, &runtime.context.topic);
-        let ends = list_offsets(client, topic, offsets, OffsetAt::Latest).await?;
+        let moved_keys = MovedKeys::open(
+            Consumer::Sink,
+            client,
+            topic,
+            reader.partition_count(),
+            offsets,
+        );
         Ok(Self {
             merge: Merge::new(offsets),
             run: None,
             pending_keys: HashMap::new(),
             times: position(&runtime.positions, TIMES)?.unwrap_or_default(),
             reads_all: offsets.len() == reader.partition_count(),
-            signs: Some(KeySigns::new(reader.partition_count(), &ends, true)),
-            survey: None,
+            moved_keys: Some(moved_keys.await?),
         })
     }
 
@@ -63,7 +63,7 @@ impl Order {
     }
 
     pub(super) fn on_caught_up(&mut self) {
-        (self.signs, self.survey) = (None, None);
+        self.moved_keys = None;
     }
 
     /// Moves records to `pending`. Returns whether those must be written before any further one.
@@ -123,24 +123,17 @@ impl Order {
             return context.gap(cause).map(|()| false);
         }
         if !self.times.fits(partition, time, is_truncation) {
-            context.gap(format_args!("{}; {NEW_TOPIC}", TruncationOrder::UNORDERED))?;
+            Consumer::Sink.report_proven(context, &Obstacle::UnorderedTruncation)?;
         }
 
         // Timestamps that go back within a partition mislead the merge.
-        if let Some((signs, key)) = self.signs.as_mut().zip(record.key.as_deref()) {
-            signs.note(partition, key);
-            if !is_truncation && self.times.is_late(partition, time) && signs.have_moved() {
-                if self.survey.is_none() {
-                    let client = &runtime.claim.client;
-                    let mut whole = WholeTopic::open(client, &context.topic, true).await?;
-                    while whole.read().await?.is_some() {}
-                    self.survey = Some(whole.survey);
-                }
-                let newest = self.survey.as_ref().map_or(Ok(None), |it| it.newest(key))?;
-                if newest.is_some_and(|it| it.1 != partition && it.0 > time) {
-                    return Ok(false);
-                }
-            }
+        if let Some(keys) = self.moved_keys.as_mut().filter(|_| !is_truncation)
+            && let is_late = self.times.is_late(partition, time)
+            && keys
+                .is_superseded(context, partition, record, is_late)
+                .await?
+        {
+            return Ok(false);
         }
         Ok(self.times.note(partition, time, is_truncation))
     }

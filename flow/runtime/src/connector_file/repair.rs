@@ -5,16 +5,15 @@ use std::collections::BTreeSet;
 
 use flow_connector_api::sink::{Batch, Deletions, Tombstone, Writer};
 use flow_connector_api::table_job::{Interruption, Transforms};
-use flow_connector_api::{Context, Error, Record};
-use flow_kafka::client::{Offsets, SharedKeys, Survey, WholeTopic, list_offsets};
+use flow_connector_api::{Error, Record};
+use flow_kafka::client::{Offsets, list_offsets};
+use flow_kafka::reconcile::{Consumer, Evidence, Obstacle, SUSPECTED_LOSS, Survey, WholeTopic};
 use serde::{Deserialize, Serialize};
 use thalweg_client::OffsetAt;
 
 use super::Runtime;
 use super::chain::Chain;
 use super::written_keys::{Entry, WrittenKeys};
-
-pub(super) const NEW_TOPIC: &str = "write the source to a new topic, empty the destination, and use --reset with `meta.consumer.offset.start: beginning`";
 
 /// The unread records that no comparison has covered yet.
 #[derive(Default, Serialize, Deserialize)]
@@ -25,6 +24,9 @@ pub(super) struct Doubt {
     pub(super) lacks_deletions: bool,
     /// The sink reads up to here first, so that one comparison covers all compacted records.
     pub(super) until: Offsets,
+    /// Whether the loss is only [suspected](Evidence::Suspected) in all those partitions.
+    #[serde(default)]
+    pub(super) is_suspected: bool,
 }
 
 /// A sink that has written all records before its offsets, and waits.
@@ -60,28 +62,23 @@ pub(super) fn has_tables(format: &dyn Deletions) -> bool {
     !format.is_deletion(&tombstone(&[]))
 }
 
-pub(super) fn note_table(keys: &mut SharedKeys, record: &Record) {
-    let headers = record.headers.iter().map(|it| &it.0[..]);
-    keys.note([record.key.as_deref(), record.value.as_deref()], headers);
-}
-
-/// Reports a gap if the tables of a topic that lacks unread records share keys.
-pub(super) fn check_tables(context: &Context, keys: &SharedKeys) -> Result<(), Error> {
-    if !keys.are_found {
-        return Ok(());
+/// Stops the sink at an obstacle, or keeps a warning in its status.
+pub(super) fn report(
+    runtime: &mut Runtime<'_>,
+    evidence: Evidence,
+    obstacle: &Obstacle,
+) -> Result<(), Error> {
+    if let Some(warning) = Consumer::Sink.report(runtime.context, evidence, obstacle)? {
+        runtime.set_position(SUSPECTED_LOSS.to_owned(), Some(warning.into()));
     }
-    context.gap(format_args!(
-        "compaction has removed unread records from topic '{}', and {}; with a topic for each table, {NEW_TOPIC}",
-        context.topic,
-        SharedKeys::CAUSE
-    ))
+    Ok(())
 }
 
 /// Returns the entries of a page whose keys have no record.
-fn missing<'a>(page: &'a [Entry], survey: &Survey) -> Result<Vec<&'a Entry>, Error> {
+fn missing<'a>(page: &'a [Entry], survey: &mut Survey) -> Result<Vec<&'a Entry>, Error> {
     let mut found = Vec::new();
     for entry in page {
-        found.extend(survey.newest(&entry.0)?.is_none().then_some(entry));
+        found.extend((!survey.has_key(&entry.0)?).then_some(entry));
     }
     Ok(found)
 }
@@ -120,25 +117,27 @@ impl Repair<'_, '_> {
     ) -> Result<(), Interruption> {
         let (context, mut whole) = (self.runtime.context, self.open_topic().await?);
         context.log("unread records were compacted; comparing the sink's keys with the topic's");
-        let (mut shared, has_tables) = (SharedKeys::default(), has_tables(format));
+        let has_tables = has_tables(format);
+        if has_tables {
+            whole.include_tables(&self.runtime.claim.client).await?;
+        }
         while let Some(responses) = whole.read().await? {
             let records = responses.iter().flat_map(|it| &it.records);
-            for record in records.filter(|_| has_tables) {
-                note_table(&mut shared, record);
-                if doubt.lacks_deletions {
-                    format.learn(record);
-                }
-            }
+            records
+                .filter(|_| has_tables && doubt.lacks_deletions)
+                .for_each(|it| format.learn(it));
         }
-        check_tables(context, &shared)?;
+        if whole.survey.has_shared_keys() {
+            report(self.runtime, Evidence::Proven, &Obstacle::SharedKeys)?;
+        }
 
         let (mut page, mut count, mut cause) = (keys.page(&[])?, 0, None);
         while doubt.lacks_deletions && !page.is_empty() {
-            for (key, _) in missing(&page, &whole.survey)? {
+            for (key, _) in missing(&page, &mut whole.survey)? {
                 count += 1;
                 whole.survey.note_former(key);
                 if let Some(Tombstone::Ambiguous) = format.restore(&tombstone(key), None, true) {
-                    cause = Some("some rows have none left, but their keys fit several tables");
+                    cause = Some(Obstacle::AmbiguousTombstone);
                 }
             }
             page = keys.page(&page)?;
@@ -146,10 +145,16 @@ impl Repair<'_, '_> {
         let (client, topic) = (&self.runtime.claim.client, &context.topic);
         let starts = list_offsets(client, topic, self.offsets, OffsetAt::Earliest).await?;
         if count > 0 && starts.values().any(|it| *it > 0) {
-            cause = Some("some rows have none left, but retention may have removed their records");
+            cause = Some(Obstacle::Retention);
         }
-        if let Some(cause) = cause.or(whole.survey.doubt(&doubt.holes)?) {
-            return Ok(context.gap(Survey::describe(topic, cause, NEW_TOPIC))?);
+        if let Some(cause) = cause.or(whole.survey.obstacle(&doubt.holes)?) {
+            // Without retention, a key that has no record left proves that its tombstone has expired.
+            let is_proven = !doubt.is_suspected || (count > 0 && cause != Obstacle::Retention);
+            return Ok(report(
+                self.runtime,
+                Evidence::proven_if(is_proven),
+                &cause,
+            )?);
         } else if count == 0 {
             context.log("the sink's keys agree with the topic's");
             return Ok(());
@@ -157,7 +162,7 @@ impl Repair<'_, '_> {
 
         let (mut page, mut deleted) = (keys.page(&[])?, 0);
         while !page.is_empty() {
-            let gone = missing(&page, &whole.survey)?;
+            let gone = missing(&page, &mut whole.survey)?;
             deleted += self.delete(format, &gone).await?;
             keys.remove(gone.into_iter().map(|it| it.0.clone()));
             self.runtime

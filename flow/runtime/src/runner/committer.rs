@@ -1,14 +1,17 @@
 //! Commits one epoch on a second thread while the job computes the next.
+//!
+//! An epoch that is too large for memory comes in parts. They go to one open transaction and to the
+//! local store, which is rebuilt if that transaction is lost.
 
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};
 use std::thread::{self, Scope};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use flow_state::epoch::{Epoch, Route, publish};
-use flow_state::{LocalStore, Result, clock};
+use flow_state::{LocalStore, Position, Result, clock};
 use tokio::runtime::Handle;
 
-use crate::state::changelog::Changelog;
+use crate::state::changelog::{Changelog, PROBE_KEY};
 use crate::state::direct::DirectProducers;
 
 /// Fewer rows do not end an epoch, however slow the brokers are.
@@ -22,6 +25,8 @@ struct Submitted {
     has_results: bool,
     has_late_rows: bool,
     is_behind: bool,
+    /// Whether the transaction stays open.
+    is_part: bool,
 }
 
 /// What the commit thread says of an epoch.
@@ -36,6 +41,8 @@ pub(super) struct Committer {
     epochs: Sender<Submitted>,
     results: Receiver<Result<Committed>>,
     is_busy: bool,
+    /// When the first part of the open transaction was sent.
+    pub(super) opened_at: Option<Instant>,
     /// Whether input is waiting. The local store then collects epochs, which would delay the
     /// results of a job that is caught up.
     pub(super) is_behind: bool,
@@ -68,6 +75,7 @@ impl Committer {
             store,
             changelog,
             producers: DirectProducers::default(),
+            deferred: None,
         };
         let work = move || {
             for submitted in queue {
@@ -82,6 +90,9 @@ impl Committer {
                 }
             }
             if let Some(changelog) = &mut writer.changelog {
+                if writer.deferred.is_some() {
+                    let _ends_with_the_next_claim = runtime.block_on(changelog.abort());
+                }
                 runtime.block_on(changelog.close());
             }
         };
@@ -93,6 +104,7 @@ impl Committer {
             epochs,
             results,
             is_busy: false,
+            opened_at: None,
             is_behind: false,
             has_late_rows: false,
             rows_submitted: 0,
@@ -112,7 +124,10 @@ impl Committer {
 
     /// Waits for the previous commit, then starts this one unless it is empty. `rows` counts all
     /// that the job has read and written so far.
-    pub(super) fn submit(&mut self, epoch: Epoch, rows: u64) -> Result<()> {
+    pub(super) fn submit(&mut self, mut epoch: Epoch, rows: u64) -> Result<()> {
+        if self.opened_at.is_some() {
+            epoch.checkpoint(PROBE_KEY.to_vec(), &true);
+        }
         let earlier = std::mem::replace(&mut self.rows_submitted, rows);
         if epoch.is_empty() {
             return Ok(());
@@ -120,7 +135,16 @@ impl Committer {
 
         self.wait()?;
         self.rows_in_commit = rows - earlier;
+        self.opened_at = None;
         self.send(epoch, rows > 0)
+    }
+
+    /// Waits for the previous commit or part, then adds this part to the next commit.
+    pub(super) fn submit_part(&mut self, part: Epoch, rows: u64) -> Result<()> {
+        self.wait()?;
+        self.rows_submitted = rows;
+        self.opened_at.get_or_insert_with(clock::now);
+        self.send(part, false)
     }
 
     fn send(&mut self, epoch: Epoch, has_results: bool) -> Result<()> {
@@ -130,6 +154,7 @@ impl Committer {
                 epoch,
                 has_results,
                 is_behind: self.is_behind,
+                is_part: self.opened_at.is_some(),
                 has_late_rows: self.has_late_rows,
             })
             .or_else(|_| self.finish(None))
@@ -169,13 +194,17 @@ impl Committer {
     fn finish(&mut self, result: Option<Result<Committed>>) -> Result<()> {
         let committed =
             result.ok_or_else(|| "internal error: the commit thread panicked".to_owned())??;
+        self.is_busy = false;
+        if self.opened_at.is_some() {
+            return Ok(());
+        }
+
         if let Some((bytes, allowance)) = committed.bytes {
             self.rows_max = rows_max(self.rows_max, self.rows_in_commit, bytes, allowance);
         }
 
         self.last_duration = committed.duration;
         self.commits += 1;
-        self.is_busy = false;
         Ok(())
     }
 }
@@ -195,6 +224,8 @@ struct Writer<'a> {
     store: &'a LocalStore,
     changelog: Option<Changelog>,
     producers: DirectProducers,
+    /// What the parts of the open transaction have left to do after its commit.
+    deferred: Option<Epoch>,
 }
 
 impl Writer<'_> {
@@ -204,11 +235,12 @@ impl Writer<'_> {
             has_results,
             is_behind,
             has_late_rows,
+            is_part,
         } = submitted;
         if let Some(changelog) = self.changelog.as_mut().filter(|_| has_late_rows) {
             changelog.note_late_rows();
         }
-        if let Some(changelog) = &mut self.changelog {
+        if let Some(changelog) = self.changelog.as_mut().filter(|_| self.deferred.is_none()) {
             let direct = epoch
                 .batches
                 .iter()
@@ -233,6 +265,29 @@ impl Writer<'_> {
                 }
             }
         }
+        let was_open = self.deferred.is_some();
+        if let Some(deferred) = &mut self.deferred {
+            epoch.renames.splice(..0, deferred.renames.drain(..));
+            epoch
+                .acknowledgements
+                .splice(..0, deferred.acknowledgements.drain(..));
+        }
+        if is_part {
+            let mut position = self.store.position();
+            let epoch = self.deferred.insert(epoch);
+            if let Some(changelog) = &mut self.changelog {
+                if !was_open {
+                    changelog.begin_unbounded().await?;
+                }
+                changelog.send(transactional).await?;
+                changelog.send_state(epoch).await?;
+                // No changelog has this claim, so a restart rebuilds the store.
+                position = Some(Position::new(fastrand::u64(..), 0));
+            }
+            return self.store.write_epoch(epoch, position, true);
+        }
+
+        self.deferred = None;
         let position = match &mut self.changelog {
             Some(changelog) => changelog.commit(transactional, &epoch, has_results).await?,
             // The store relies on each write having its position.

@@ -75,6 +75,10 @@ impl Holdback {
         self.buffers[sink].is_some()
     }
 
+    pub(super) fn holds_any(&self) -> bool {
+        self.buffers.iter().any(Option::is_some)
+    }
+
     pub(super) fn note(&mut self, sink: usize, rows: &[Row]) {
         let Some(Buffer { chunks, .. }) = &mut self.buffers[sink] else {
             return;

@@ -4,17 +4,28 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use flow_connector_api::table::Intake;
-use flow_engine::{Engine, EngineError, Prepared};
-use flow_model::Row;
-use flow_state::{Result, clock};
+use flow_engine::{CHUNK_ROWS, Engine, EngineError, Prepared};
+use flow_model::{Kind, Row};
+use flow_state::{Error, Result, clock};
+
+/// The part of a job that takes the results of a read.
+pub(super) trait Downstream {
+    /// Takes the results of so many rows, and returns whether the job's memory is full.
+    fn on_pushed(&mut self, engine: &mut Engine, rows: usize) -> Result<bool>;
+
+    /// Whether a chunk is to be pushed in pieces, between which the job [spills](Self::spill).
+    fn splits_chunks(&self) -> bool;
+
+    /// Frees the job's memory without a commit, for a source that cannot end its read here.
+    fn spill(&mut self, engine: &mut Engine) -> Result<()>;
+}
 
 /// The receiver of one read, and what it has seen.
 pub(super) struct EngineIntake<'a> {
     engine: &'a mut Engine,
     source: usize,
     partition: &'a str,
-    /// Gets the number of rows after each push, and returns whether the read should end.
-    pushed: &'a mut dyn FnMut(&mut Engine, usize) -> Result<bool>,
+    job: &'a mut dyn Downstream,
     is_full: bool,
     /// When the source has last borrowed the engine, and the wall clock of that moment.
     lent_at: Option<(Instant, i64)>,
@@ -29,13 +40,13 @@ impl<'a> EngineIntake<'a> {
     pub(super) fn new(
         engine: &'a mut Engine,
         (source, partition): (usize, &'a str),
-        pushed: &'a mut dyn FnMut(&mut Engine, usize) -> Result<bool>,
+        job: &'a mut dyn Downstream,
     ) -> Self {
         Self {
             engine,
             source,
             partition,
-            pushed,
+            job,
             is_full: false,
             lent_at: None,
             rows: 0,
@@ -48,9 +59,22 @@ impl<'a> EngineIntake<'a> {
         let leading_row = self.engine.leading_row(self.source);
         self.leading_row = leading_row.map(|row| self.rows + row).or(self.leading_row);
         self.rows += count;
-        self.is_full = (self.pushed)(self.engine, count)?;
+        self.is_full = self.job.on_pushed(self.engine, count)?;
         self.downstream += started.elapsed();
         Ok(())
+    }
+
+    fn push_chunk(&mut self, rows: Vec<Row>) -> Result<()> {
+        let (count, started) = (rows.len(), clock::now());
+        if count == 0 {
+            return Ok(());
+        } else if self.engine.crew().size() > 1 {
+            let chunks = VecDeque::from_iter(Prepared::waiting(rows));
+            let pushed = self.push_in_rounds(chunks, (started, clock::now_ms()), None);
+            return pushed.map(drop);
+        }
+        (self.engine).push(self.source, self.partition, rows, clock::now_ms())?;
+        self.finish_push(count, started)
     }
 
     /// The sinks take the output of each round before the next one makes more. Returns the number of
@@ -92,16 +116,39 @@ impl Intake for EngineIntake<'_> {
     }
 
     fn push(&mut self, rows: Vec<Row>) -> Result<()> {
-        let (count, started) = (rows.len(), clock::now());
-        if count == 0 {
-            return Ok(());
-        } else if self.engine.crew().size() > 1 {
-            let chunks = VecDeque::from_iter(Prepared::waiting(rows));
-            let pushed = self.push_in_rounds(chunks, (started, clock::now_ms()), None);
-            return pushed.map(drop);
+        if !self.job.splits_chunks() {
+            return self.push_chunk(rows);
         }
-        (self.engine).push(self.source, self.partition, rows, clock::now_ms())?;
-        self.finish_push(count, started)
+
+        let (count, mut rows) = (rows.len(), rows.into_iter());
+        while let done = count - rows.len()
+            && done < count
+        {
+            if std::mem::take(&mut self.is_full) {
+                let started = clock::now();
+                self.job.spill(self.engine)?;
+                self.downstream += started.elapsed();
+            }
+            let size = match self.engine.crew().size() {
+                1 => CHUNK_ROWS,
+                _ => self.engine.round_rows(self.source).max(1),
+            };
+            // A record can have several rows, so a chunk of `size` records mostly stays whole.
+            let size = if rows.len() <= 2 * size {
+                rows.len()
+            } else {
+                size
+            };
+            let mut piece = Vec::from_iter(rows.by_ref().take(size));
+            if piece.last().is_some_and(|it| it.kind == Kind::UpdateBefore) {
+                piece.extend(rows.next());
+            }
+            self.push_chunk(piece).map_err(|error| match error {
+                Error::Row(row, message) => Error::Row(done + row, message),
+                other => other,
+            })?;
+        }
+        Ok(())
     }
 
     fn push_prepared(&mut self, chunks: Vec<Prepared>, offsets: &[i64]) -> Result<usize> {

@@ -5,21 +5,25 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use flow_connect::tables as connectors;
-use flow_connector_api::table::{Context, RepairStep, Sink};
-use flow_engine::Engine;
+use flow_connector_api::table::{Context, Cut, RepairStep, Sink};
+use flow_engine::{Engine, InputState};
+use flow_kafka::table::is_kafka;
 use flow_plan::Plan;
 use flow_state::epoch::Epoch;
-use flow_state::{Checkpoints, LocalStore, MemoryBudget, Result, clock};
+use flow_state::{LocalStore, MemoryBudget, Result, clock};
 
 use super::allocators::{self, KeptPages};
+use super::boundaries::{Boundaries, Ending, Facts};
 use super::committer::Committer;
 use super::dropped::DroppedRows;
 use super::frontier::Frontier;
 use super::holdback::{self, Holdback};
-use super::inputs::{Inputs, Next};
+use super::inputs::{Inputs, Next, has_only_views};
 use super::load::Load;
 use super::lookups::Pauses;
+use super::outputs::Outputs;
 use super::recorder::Recorder;
+use super::spill::{EpochMemory, free_in_background};
 use super::stored_keys::Holders;
 use super::sweeper::Sweeper;
 use crate::handover::replay::Replay;
@@ -27,99 +31,20 @@ use crate::handover::stored;
 use crate::job::{Control, Job, JobStatus, Phase};
 use crate::state::owner::Owner;
 use crate::state::version::Destination;
-use crate::state::written_keys::records_keys;
 
 /// The shortest epoch of a job that is caught up. It bounds the transactions per second.
 const EPOCH_MIN: Duration = Duration::from_millis(10);
 /// How often timers fire without input, and the first epoch of a job that falls behind. Each
 /// further one is twice as long.
 const TICK: Duration = Duration::from_millis(40);
+/// A job over topics is woken by its input, so its tick grows to this share of its idle time.
+const IDLE_TICK_SHARE: u32 = 20;
+const IDLE_TICK_MAX: Duration = Duration::from_millis(500);
+/// A stop waits for the end of a source transaction until that has taken this long.
+const STOP_DELAY_MAX: Duration = Duration::from_secs(5);
 const STATUS_INTERVAL: Duration = Duration::from_millis(500);
 /// A job that has read so many rows without catching up is working off a backlog.
 const BACKLOG_ROWS_MIN: u64 = 16_384;
-
-/// The open sinks of a job.
-struct Outputs {
-    /// Each with the name of its table.
-    sinks: Vec<(String, Box<dyn Sink>)>,
-    rows: u64,
-    replay: Option<Replay>,
-    recorder: Option<Recorder>,
-    holdback: Holdback,
-}
-
-impl Outputs {
-    /// Lets the job's threads encode the rows that nothing but their sink has to see.
-    fn lend_encoders(&self, plan: &Plan, engine: &mut Engine) {
-        for (index, (_, sink)) in self.sinks.iter().enumerate() {
-            if self.replay.is_none()
-                && !self.holdback.holds(index)
-                && !records_keys(&plan.sinks[index])
-            {
-                engine.encode_with(index, &|| sink.encoder());
-            }
-        }
-    }
-
-    /// The memory of the rows that wait for the end of the epoch.
-    fn buffered_bytes(&self) -> usize {
-        let in_sinks = self.sinks.iter().map(|(_, sink)| sink.buffered_bytes());
-        let recorded = self.recorder.as_ref().map_or(0, |it| it.bytes);
-        in_sinks.sum::<usize>() + recorded + self.holdback.bytes
-    }
-
-    fn drain(&mut self, engine: &mut Engine, load: &mut Load) -> Result<()> {
-        for (index, (table, sink)) in self.sinks.iter_mut().enumerate() {
-            for (count, rows) in engine.take_encoded(index) {
-                self.rows += count as u64;
-                let started = clock::now();
-                (sink.write_encoded(rows)).map_err(|error| error.in_table(table))?;
-                load.sinks[index] += started.elapsed();
-            }
-            let mut rows = engine.take_output(index);
-            if let Some(replay) = &mut self.replay {
-                replay
-                    .mute(index, &mut rows)
-                    .map_err(|error| error.in_table(table))?;
-            }
-            if !rows.is_empty() {
-                self.rows += rows.len() as u64;
-                if let Some(recorder) = &mut self.recorder {
-                    recorder.note(index, &rows);
-                }
-                self.holdback.note(index, &rows);
-                let started = clock::now();
-                sink.write(rows).map_err(|error| error.in_table(table))?;
-                load.sinks[index] += started.elapsed();
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Opens the sinks of a job. They come before its sources, since they create their topics and a
-/// script may read what it writes.
-pub(super) fn open_sinks(
-    job: &Job,
-    context: &Context,
-    store: &Arc<LocalStore>,
-) -> Result<Vec<Box<dyn Sink>>> {
-    let mut sinks: Vec<Box<dyn Sink>> = Vec::new();
-    for (planned, id) in job.plan.sinks.iter().zip(connectors::sink_ids(&job.plan)) {
-        let checkpoints = Checkpoints::new(Arc::clone(store), &format!("sink {id}"));
-        let sink: Box<dyn Sink> = match &job.results {
-            Some(results) => Box::new(results.clone()),
-            None => connectors::open_sink(planned, context, &checkpoints)
-                .map_err(|error| error.in_table(&planned.table.name))?,
-        };
-        sinks.push(sink);
-    }
-    for (planned, sink) in job.plan.sinks.iter().zip(&sinks) {
-        sink.remove_uncommitted()
-            .map_err(|error| error.in_table(&planned.table.name))?;
-    }
-    Ok(sinks)
-}
 
 /// Where the replay for a new version ends.
 pub(super) struct Goal<'a> {
@@ -157,6 +82,13 @@ pub(super) struct Pipeline<'a> {
     /// Receives the source for whose sinks the run has stopped, so that a replay corrects them.
     outdated: Option<&'a mut Option<usize>>,
     sweeper: Sweeper,
+    boundaries: Boundaries,
+    runtime: tokio::runtime::Handle,
+    has_only_views: bool,
+    /// Whether one row can have many results, and the size of a chunk matters to no operator.
+    may_fan_out: bool,
+    /// When the job last had anything to commit, if only records and timers give it work.
+    active_at: Option<Instant>,
 }
 
 impl<'a> Pipeline<'a> {
@@ -189,8 +121,17 @@ impl<'a> Pipeline<'a> {
             // By default a new dataflow skips the records from before this moment.
             tracing::info!("job '{}' is reading its topics", job.name);
         }
+        let (sources, planned_sinks) = (job.plan.sources.iter(), job.plan.sinks.iter());
+        let mut tables = sources
+            .map(|it| &it.table)
+            .chain(planned_sinks.map(|it| &it.table));
         Ok(Self {
             plan: Arc::clone(&job.plan),
+            runtime: context.runtime.clone(),
+            boundaries: Boundaries::new(inputs.incomplete()),
+            has_only_views: has_only_views(&job.plan),
+            may_fan_out: job.plan.has_join() && !job.plan.calls_for_each_batch(),
+            active_at: tables.all(is_kafka).then(clock::now),
             outdated: None,
             has_retired_rows: false,
             engine,
@@ -305,29 +246,58 @@ impl<'a> Pipeline<'a> {
         };
         self.engine.preload(preloaded)?;
         self.cache_bytes_at_start = self.engine.cache_bytes();
+        if self.goal.is_none() {
+            self.boundaries.learn_from_last_run(control);
+        }
+        self.publish(control, false);
         self.report(control);
         let (mut epoch_length, mut has_input) = (TICK, false);
         let (kept_pages, mut rows_when_caught_up) = (KeptPages::new(self.memory), 0);
         let phase = loop {
             if self.is_replaying() && self.inputs.are_held() && !self.engine.is_releasing() {
-                self.end_replay(context)?;
+                self.end_replay(context, control)?;
             }
 
             let next = self.next()?;
+            let mut is_in_transaction = self.note_cut(&next);
             if let Some((source, step)) = self.inputs.due_repair() {
-                if self.repair(source, step)? {
+                if self.repair(source, step, control)? {
                     continue;
                 }
                 break Phase::Stopped;
             }
             match next {
                 Next::Finished => {
+                    self.engine.settle();
                     self.release()?;
                     if !self.engine.is_releasing() {
+                        if let Some(error) = self.engine.blocking_error() {
+                            return Err(error.into());
+                        }
                         break Phase::Finished;
                     }
                 }
-                _ if control.should_stop() => break Phase::Stopped,
+                // The last epoch could otherwise end within the net change of a view.
+                _ if control.should_stop()
+                    && self.cut() == Cut::Whole
+                    && !self.engine.is_settled() =>
+                {
+                    self.engine.settle();
+                    self.release()?;
+                }
+                _ if control.should_stop() && !is_in_transaction => break Phase::Stopped,
+                _ if control.should_stop()
+                    && self
+                        .boundaries
+                        .entered_at
+                        .is_some_and(|it| it.elapsed() > STOP_DELAY_MAX) =>
+                {
+                    if self.facts(true).ending() == Ending::Commit {
+                        break Phase::Stopped;
+                    }
+                    // The next run repeats the transaction.
+                    return self.committer.wait().map(|()| Phase::Stopped);
+                }
                 Next::Release => {
                     has_input = true;
                     self.release()?;
@@ -343,6 +313,10 @@ impl<'a> Pipeline<'a> {
                 Next::Behind => {}
                 Next::CaughtUp => (epoch_length, rows_when_caught_up) = (TICK, self.rows_in),
             }
+            if matches!(next, Next::Read(..) | Next::Release) || self.engine.is_releasing() {
+                is_in_transaction = self.note_cut(&next);
+            }
+
             let length = if self.goal.is_some() {
                 self.epoch_max
             } else if has_input && matches!(next, Next::CaughtUp) {
@@ -351,12 +325,13 @@ impl<'a> Pipeline<'a> {
                 epoch_length.min(self.epoch_max)
             };
             let remaining = length.saturating_sub(self.epoch_started.elapsed());
-            if (self.committer.is_idle()? && remaining.is_zero()) || self.is_full() {
+            let is_due = self.is_epoch_due(is_in_transaction, remaining)?;
+            if is_due {
                 self.committer.is_behind = !matches!(next, Next::CaughtUp);
                 if self.rows_in - rows_when_caught_up >= BACKLOG_ROWS_MIN {
                     kept_pages.note_backlog();
                 }
-                self.end_epoch(false)?;
+                self.end_epoch(false, control)?;
                 if !self.committer.is_behind && self.committer.is_idle()? {
                     // The epoch was empty, so no commit writes those that wait.
                     self.store.catch_up()?;
@@ -367,13 +342,17 @@ impl<'a> Pipeline<'a> {
                     TICK
                 };
                 has_input = false;
-            } else if matches!(next, Next::Behind | Next::CaughtUp) && !self.engine.is_releasing() {
+            }
+            let is_committed = self.committer.is_idle()? && self.committer.opened_at.is_none();
+            if is_due || !matches!(next, Next::Read(..)) {
+                self.publish(control, is_committed && !has_input);
+            }
+
+            let ends_here = control.should_stop() && !is_in_transaction;
+            let has_work = self.engine.is_releasing() || ends_here || self.inputs.begin_round()?;
+            if !is_due && !has_work && matches!(next, Next::Behind | Next::CaughtUp) {
                 // New records, the end of a commit and a stop all unpark this thread.
-                std::thread::park_timeout(if remaining.is_zero() {
-                    TICK
-                } else {
-                    remaining.min(TICK)
-                });
+                std::thread::park_timeout(self.pause(remaining, has_input || is_in_transaction));
             }
             if self.reported.elapsed() >= STATUS_INTERVAL {
                 if self.memory.is_tight() {
@@ -383,7 +362,7 @@ impl<'a> Pipeline<'a> {
                 self.report(control);
             }
         };
-        self.end_epoch(true)?;
+        self.end_epoch(true, control)?;
         // Sinks publish their last files and record that, so that users may move them away.
         self.committer.wait()?;
         self.submit(Epoch {
@@ -391,6 +370,7 @@ impl<'a> Pipeline<'a> {
             ..Epoch::default()
         })?;
         self.committer.wait()?;
+        self.publish(control, true);
         self.store.catch_up()?;
         for (table, sink) in &mut self.outputs.sinks {
             sink.finish().map_err(|error| error.in_table(table))?;
@@ -420,9 +400,9 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Does the job's part in the repair of a source. Returns whether the run can go on.
-    fn repair(&mut self, source: usize, step: RepairStep) -> Result<bool> {
+    fn repair(&mut self, source: usize, step: RepairStep, control: &Control) -> Result<bool> {
         if step == RepairStep::Compare {
-            self.end_epoch(false)?;
+            self.end_epoch(false, control)?;
             self.committer.wait()?;
             let keys = Holders::of(&self.plan, source).keys(&self.store, self.has_retired_rows);
             self.inputs.with_source(source, |it| it.compare(keys))?;
@@ -463,9 +443,9 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Lets the sources go on, unless the input before the cut still has results to release.
-    fn end_replay(&mut self, context: &Context) -> Result<()> {
+    fn end_replay(&mut self, context: &Context, control: &Control) -> Result<()> {
         self.engine.end_watermark_periods();
-        self.end_epoch(false)?;
+        self.end_epoch(false, control)?;
         let Some(replay) = self
             .outputs
             .replay
@@ -481,24 +461,108 @@ impl<'a> Pipeline<'a> {
         } else {
             replay.finish(context)?;
             self.inputs.hold_at(Vec::new());
-            self.end_epoch(false)?;
+            self.end_epoch(false, control)?;
         }
         Ok(())
     }
 
-    /// Reads a partition once. A read ends early at twice the limits of an epoch, which it reaches
-    /// only if it makes a whole epoch's output or state by itself.
-    fn read(&mut self, source: usize, partition: usize) -> Result<()> {
-        let output_max = 2 * self.output_max();
-        let cache_max = self.cache_bytes_at_start + 2 * self.memory.state_growth();
-        let pushed = |engine: &mut Engine, rows: usize| {
-            self.rows_in += rows as u64;
-            self.outputs.drain(engine, &mut self.load)?;
-            Ok(self.outputs.buffered_bytes() > output_max || engine.cache_bytes() > cache_max)
+    /// Returns the parts that hold the epoch's results, beside the engine and the sources.
+    fn parts(&mut self) -> (EpochMemory<'_>, &mut Engine, &mut Inputs) {
+        let memory = EpochMemory {
+            output_max: self.output_max(),
+            splits_chunks: self.may_fan_out && self.goal.is_none() && self.outputs.can_spill(),
+            outputs: &mut self.outputs,
+            load: &mut self.load,
+            committer: &mut self.committer,
+            store: &self.store,
+            budget: self.memory,
+            cache_bytes_at_start: &mut self.cache_bytes_at_start,
+            rows_in: &mut self.rows_in,
         };
-        let busy = (self.inputs).read((source, partition), &mut self.engine, pushed)?;
+        (memory, &mut self.engine, &mut self.inputs)
+    }
+
+    /// Reads a partition once. At twice the limits of an epoch, the read ends early or spills.
+    fn read(&mut self, source: usize, partition: usize) -> Result<()> {
+        let (mut memory, engine, inputs) = self.parts();
+        let busy = inputs.read((source, partition), engine, &mut memory)?;
         self.load.sources[source] += busy;
         Ok(())
+    }
+
+    /// Tells the engine what its input amounts to. Returns whether the epoch should not end here.
+    fn note_cut(&mut self, next: &Next) -> bool {
+        let cut = self.cut();
+        self.engine.set_input(match (cut, next) {
+            (_, Next::Finished) | (Cut::Whole, Next::CaughtUp) => InputState::CaughtUp,
+            (Cut::Backfill | Cut::AtomicBackfill, _) => InputState::Backfill,
+            (Cut::InTransaction, _) => InputState::InTransaction,
+            (Cut::Whole, _) => InputState::Behind,
+        });
+        let is_in_transaction = match cut {
+            Cut::Whole => self.engine.is_partial() && self.engine.is_releasing(),
+            Cut::Backfill => false,
+            Cut::InTransaction | Cut::AtomicBackfill => true,
+        };
+        self.boundaries.note(is_in_transaction);
+        is_in_transaction
+    }
+
+    /// No reader sees the epochs of a replay, so all of it counts as a backfill.
+    fn cut(&self) -> Cut {
+        if self.goal.is_some() {
+            Cut::Backfill
+        } else {
+            self.inputs.cut()
+        }
+    }
+
+    fn facts(&self, may_stay_open: bool) -> Facts {
+        Facts {
+            cut: self.cut(),
+            has_only_views: self.has_only_views,
+            is_output_partial: self.engine.is_partial(),
+            can_spill: may_stay_open && self.outputs.can_spill() && !self.must_commit(),
+        }
+    }
+
+    /// Whether the transaction is too old, or the sources hold more than a spill could free.
+    fn must_commit(&self) -> bool {
+        self.boundaries.is_overdue(self.committer.opened_at)
+            || self.inputs.buffered_bytes() > self.output_max()
+    }
+
+    fn is_epoch_due(&mut self, is_in_transaction: bool, remaining: Duration) -> Result<bool> {
+        let is_idle = self.committer.is_idle()?;
+        if is_in_transaction {
+            let (memory, engine, _) = self.parts();
+            return Ok(memory.is_exhausted(engine) || self.must_commit());
+        }
+        Ok(
+            (is_idle && remaining.is_zero())
+                || self.committer.opened_at.is_some()
+                || self.is_full(),
+        )
+    }
+
+    /// Returns how long to wait for input, if the epoch has this much time left.
+    fn pause(&self, remaining: Duration, has_input: bool) -> Duration {
+        let idle_since = self
+            .active_at
+            .filter(|_| !has_input && self.boundaries.incomplete.is_none());
+        match idle_since.map(|it| it.elapsed() / IDLE_TICK_SHARE) {
+            Some(tick) if tick > TICK => tick.min(IDLE_TICK_MAX),
+            _ if remaining.is_zero() => TICK,
+            _ => remaining.min(TICK),
+        }
+    }
+
+    /// Reports whether the results are complete. A replay shares `control` with the running version.
+    fn publish(&self, control: &Control, is_committed: bool) {
+        if self.goal.is_none() {
+            self.boundaries
+                .publish(control, self.committer.opened_at, is_committed);
+        }
     }
 
     /// The output at which an epoch ends.
@@ -516,9 +580,26 @@ impl<'a> Pipeline<'a> {
             || self.engine.cache_bytes() > self.cache_bytes_at_start + self.memory.state_growth()
     }
 
-    fn end_epoch(&mut self, is_last: bool) -> Result<()> {
+    fn end_epoch(&mut self, is_last: bool, control: &Control) -> Result<()> {
         let changes = self.engine.finish_epoch(clock::now_ms())?;
         self.outputs.drain(&mut self.engine, &mut self.load)?;
+        let facts = self.facts(!is_last);
+        if facts.ending() == Ending::Spill {
+            let (mut memory, engine, _) = self.parts();
+            return memory.send_part(changes, engine);
+        }
+        // A job that is never idle reports the outcome of its previous commit here.
+        let is_committed = self.committer.is_idle()? && self.committer.opened_at.is_none();
+        self.publish(control, is_committed);
+        let is_settled =
+            facts.cut == Cut::Whole && !facts.is_output_partial && self.engine.is_settled();
+        self.boundaries
+            .on_commit(facts.ending(), self.inputs.incomplete(), is_settled);
+        self.publish(control, false);
+        if facts.ending() == Ending::Split {
+            self.runtime.block_on(control.announce_incomplete());
+        }
+
         for (index, (_, sink)) in self.outputs.sinks.iter_mut().enumerate() {
             let watermark = self.engine.sink_watermark(index);
             sink.advance(watermark);
@@ -549,13 +630,8 @@ impl<'a> Pipeline<'a> {
                 .commit_ahead(recorder.end_epoch(&self.store, &mut epoch)?)?;
         }
         self.submit(epoch)?;
-        if self.engine.cache_bytes() > self.memory.state_cache() {
-            // The engine may forget only what the store has.
-            self.committer.wait()?;
-            self.store.catch_up()?;
-            free_in_background(self.engine.evict(self.memory.state_cache() / 2));
-        }
-        self.cache_bytes_at_start = self.engine.cache_bytes();
+        let (mut memory, engine, _) = self.parts();
+        memory.shrink_cache(engine)?;
         self.epoch_started = clock::now();
         Ok(())
     }
@@ -582,6 +658,9 @@ impl<'a> Pipeline<'a> {
         let rows = self.rows_in + self.outputs.rows;
         self.flush(&mut epoch, false)?;
         let delivery = self.outputs.holdback.end_epoch(&mut epoch);
+        if !epoch.is_empty() {
+            self.active_at = self.active_at.map(|_| clock::now());
+        }
         self.committer.submit(epoch, rows)?;
         if let Some(mut delivery) = delivery {
             self.committer.wait()?;
@@ -613,6 +692,8 @@ impl<'a> Pipeline<'a> {
                 self.inputs.status().iter().map(|it| it.lag).sum(),
             );
         }
+        self.publish(control, false);
+        control.set_suspected_losses(self.inputs.suspected_losses());
         let back_pressure = std::mem::take(&mut self.committer.waited).div_duration_f64(interval);
         let operators = self
             .load
@@ -620,7 +701,7 @@ impl<'a> Pipeline<'a> {
         control.status.send_modify(|status| {
             *status = JobStatus {
                 phase: Phase::Running,
-                error: None,
+                error: self.engine.blocking_error(),
                 restarts: status.restarts,
                 restore_remaining: 0,
                 is_replaying: self.is_replaying(),
@@ -660,10 +741,4 @@ impl<'a> Pipeline<'a> {
         self.dropped
             .report(&control.status.borrow(), is_last, watermarks);
     }
-}
-
-/// Freeing a full cache would delay results, or a stop, by a tenth of a second. If no thread can
-/// start, it is freed here.
-fn free_in_background(caches: impl Send + 'static) {
-    let _ = std::thread::Builder::new().spawn(|| drop(caches));
 }

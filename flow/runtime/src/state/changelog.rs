@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flow_connector_api::table::PartitionOffsets;
-use flow_kafka::client::{CleanupPolicy, Pace};
+use flow_kafka::client::Pace;
+use flow_kafka::reconcile::CleanupPolicy;
 use flow_state::epoch::{Epoch, Route};
 use flow_state::names::{client_id, outbox_prefix, state_prefix, topic_name};
 use flow_state::{Claims, Error, LocalStore, MemoryBudget, Position, Result, from_json, to_json};
@@ -35,8 +36,8 @@ const CLAIMS_KEY: &str = "claims";
 pub(super) const CLAIM_KEY: &[u8] = b"\xffo";
 /// Followed by the name of a partition, holds the offset after the job's last change in it.
 const END_PREFIX: &[u8] = b"\xffe";
-/// Written only to find out whether the runner is fenced.
-const PROBE_KEY: &[u8] = b"\xffw";
+/// Written only to make a commit, which shows whether the runner is fenced and gives it a position.
+pub(crate) const PROBE_KEY: &[u8] = b"\xffw";
 /// Starts the key of each record of [`Staged`].
 const STAGED_KEY: &str = "staged ";
 /// Identifies the state in a cluster whose topics had no ids when the job first started.

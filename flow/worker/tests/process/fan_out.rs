@@ -428,3 +428,36 @@ fn a_replay_whose_reads_end_early_stops_within_the_batch_where_the_job_goes_on()
         }
     }
 }
+
+#[test]
+fn a_read_of_a_file_spills_its_matches_and_loses_them_with_a_failure() {
+    let (broker, note) = (Broker::start(), "x".repeat(NOTE_BYTES));
+    let orders = (0..ORDERS).map(|o| format!(r#"{{"k":0,"v":{o},"note":"{note}"}}"#));
+    let lines = Vec::from_iter(orders.chain((0..500).map(|at| customer(0, at))));
+    let workspace = Workspace::new("");
+    workspace.write("rows.json", lines.join("\n"));
+    broker.create("matches", 1);
+    let run = |divisor: &str| {
+        workspace.write("job.sql", format!(
+            "CREATE TABLE src ({WIDE_COLUMNS}) WITH ('connector' = 'filesystem', 'path' = 'rows.json', 'format' = 'json');
+            {}
+            INSERT INTO matches SELECT c.v * ({divisor}) / ({divisor}), o.v, o.note
+            FROM (SELECT * FROM src WHERE note IS NULL) c JOIN (SELECT * FROM src WHERE note IS NOT NULL) o ON c.k = o.k;",
+            broker.table("matches", "c INT, o INT, note STRING", "")
+        ));
+        workspace.flow("run job.sql --memory 16MB --no-replay")
+    };
+
+    run("c.v - 490").fails_with(&format!("line {}:", ORDERS + 491));
+    let bounds = broker
+        .runtime
+        .block_on(broker.client.bounds("matches", &[0]));
+    assert!(
+        bounds.unwrap()[&0].end > 0,
+        "the results have left memory within the read"
+    );
+    assert!(broker.values("matches").is_empty());
+
+    run("1").succeeds();
+    assert!(broker.values("matches") == all_matches(500));
+}

@@ -75,5 +75,6 @@ mod topic_scans;
 #[cfg(feature = "query")]
 mod topic_tables;
 mod totals;
+mod transactions;
 mod upgrade;
 mod workers;

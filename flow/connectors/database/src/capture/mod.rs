@@ -67,11 +67,27 @@ pub struct Emptied {
     pub precedes_snapshot: bool,
 }
 
+/// Why the rows up to a batch may be no state that the tables have had.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct Stage {
+    /// Whether the batch ends within a transaction.
+    pub is_in_transaction: bool,
+    /// Whether a table has yet to be read.
+    pub is_in_snapshot: bool,
+}
+
 /// Takes what a reader has read.
 #[async_trait(?Send)]
 pub trait Consumer {
     /// Waits until it has room for the batch.
     async fn take(&self, batch: Batch) -> Result<()>;
+
+    /// Takes a batch as [`Self::take`] does, with its place in the reader's work.
+    #[doc(hidden)]
+    async fn take_at(&self, batch: Batch, _stage: Stage) -> Result<()> {
+        self.take(batch).await
+    }
 
     /// Waits until it wants no further batch and will acknowledge none.
     async fn closed(&self) {

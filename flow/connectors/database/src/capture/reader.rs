@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep};
 use super::progress::Cursor;
 use super::{
     Batch, Change, Chunk, Consumer, Deletion, Extent, FINISHED, Key, KeyPart, Mirror, Names,
-    Notice, Progress, Request,
+    Notice, Progress, Request, Stage,
 };
 
 /// How long the log is left unread while a transaction in it is not yet visible to queries.
@@ -66,6 +66,11 @@ pub(crate) trait Database {
 
     /// Whether the log has yet to be read to the end of a transaction at or after the mark.
     fn is_before_mark(&self) -> bool;
+
+    /// Whether the log is known to have been read into the middle of a transaction.
+    fn is_in_transaction(&self) -> bool {
+        false
+    }
 
     /// Whether queries see every transaction that has been read.
     async fn is_visible(&mut self) -> Result<bool>;
@@ -146,6 +151,7 @@ pub(crate) async fn read(
         is_altered: false,
         needs_scan: false,
         due: Instant::now(),
+        is_in_transaction: false,
     };
     reader.catch_up().await?;
 
@@ -175,6 +181,8 @@ struct Reader<'a> {
     needs_scan: bool,
     /// When a batch is sent even if it has no rows.
     due: Instant,
+    /// Whether the last batch has ended within a transaction.
+    is_in_transaction: bool,
 }
 
 impl Reader<'_> {
@@ -347,7 +355,8 @@ impl Reader<'_> {
         }
 
         let mut batch = self.batch(events.changes)?;
-        let is_due = !events.notices.is_empty() || Instant::now() >= self.due;
+        let has_ended = self.is_in_transaction && !self.database.is_in_transaction();
+        let is_due = has_ended || !events.notices.is_empty() || Instant::now() >= self.due;
         for (table, notice) in events.notices {
             self.check_chunk(&table, &notice);
             batch
@@ -479,7 +488,12 @@ impl Reader<'_> {
         batch.is_behind = self.database.is_before_mark() || self.progress.unread().is_some();
         self.database.complete(&mut batch);
         self.due = Instant::now() + IDLE_INTERVAL;
-        self.consumer.take(batch).await
+        self.is_in_transaction = self.database.is_in_transaction();
+        let stage = Stage {
+            is_in_transaction: self.is_in_transaction,
+            is_in_snapshot: self.progress.unread().is_some(),
+        };
+        self.consumer.take_at(batch, stage).await
     }
 }
 

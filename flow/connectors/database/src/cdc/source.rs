@@ -31,6 +31,7 @@ pub(crate) struct CdcSource {
     /// Its availability when nothing waits.
     idle: Availability,
     lag: u64,
+    has_caught_up: bool,
     checkpoints: Checkpoints,
     /// The changed positions of the batches since the last epoch.
     positions: BTreeMap<String, Option<serde_json::Value>>,
@@ -85,6 +86,7 @@ impl CdcSource {
             next: None,
             idle: Availability::Loading,
             lag: 0,
+            has_caught_up: false,
             checkpoints,
             positions: BTreeMap::new(),
             writes: Writes::default(),
@@ -97,6 +99,7 @@ impl CdcSource {
         self.positions.extend(batch.positions);
         self.acknowledge = batch.acknowledge.or(self.acknowledge.take());
         self.lag = batch.lag;
+        self.has_caught_up |= batch.is_last || !batch.is_behind;
         self.idle = match (batch.is_last, batch.is_behind) {
             (true, _) => Availability::Finished,
             (false, true) => Availability::Loading,
@@ -162,6 +165,10 @@ impl Source for CdcSource {
         epoch.acknowledgements.extend(writes.on_stored);
         epoch.acknowledgements.extend(self.acknowledge.take());
         Ok(())
+    }
+
+    fn incomplete(&self) -> Option<&'static str> {
+        (!self.has_caught_up).then_some("catching up with")
     }
 
     fn buffered_bytes(&self) -> usize {

@@ -5,13 +5,13 @@ use flow_cdc::envelope::Operation::{self, Create, Delete, Truncate, Update};
 use flow_cdc::envelope::{NEW_KEY, Source, TOMBSTONE_SOURCE, TYPES};
 use flow_connector_api::table_sink::TableSink;
 use flow_connector_api::{Context, Error, Record, Result};
-use flow_kafka::client::TruncationOrder;
+use flow_kafka::reconcile::{Consumer, Obstacle};
 use flow_transforms::json::{self, Members};
 use serde::Deserialize;
 
 use super::Origin;
 use super::connect_schema::ConnectSchema;
-use super::gaps::{Gaps, NEW_TOPIC, OTHER_KEY};
+use super::gaps::Gaps;
 use super::input::{Input, JsonRow, TypedRow, parse_json, unwrapped};
 use super::json::Encoding;
 use super::registered::Schemas;
@@ -19,8 +19,6 @@ use super::target::{Target, key_row};
 
 /// The table property that keeps the rows of a topic's other tables out.
 const SOURCE_TABLE: &str = "thalweg.source-table";
-const LACKS_VALUES: &str = "an update lacks large values that they may have changed; set REPLICA \
-                            IDENTITY FULL on the source table";
 
 /// A change event whose values are not matched to columns yet.
 struct Envelope<'a> {
@@ -210,19 +208,22 @@ impl<'a> EnvelopeReader<'a> {
         if width == 0 {
             return self
                 .gaps
-                .needs_all_changes(origin, OTHER_KEY)
+                .needs_all_changes(origin, &Obstacle::OtherKey)
                 .map(|()| false);
         }
         let deleted = self.check_key(target, key.as_ref()).and_then(|()| {
             let writer = target.created();
             let row = key_row(writer, key.as_ref())?.filter(|_| writer.key().len() == width);
-            row.map_or_else(|| rejected(OTHER_KEY), |row| writer.delete(&row))
+            row.map_or_else(
+                || rejected(Obstacle::OtherKey.to_string()),
+                |row| writer.delete(&row),
+            )
         });
         match deleted {
             Ok(()) => Ok(false),
             Err(Error::Rejected(_)) => self
                 .gaps
-                .needs_all_changes(origin, OTHER_KEY)
+                .needs_all_changes(origin, &Obstacle::OtherKey)
                 .map(|()| false),
             Err(error) => Err(error),
         }
@@ -255,14 +256,13 @@ impl<'a> EnvelopeReader<'a> {
         let is_truncation = Operation::parse(envelope.op) == Some(Truncate);
         if origin.may_replace_unread && !is_truncation && !self.is_table_key(envelope.key.as_ref())
         {
-            self.gaps.needs_all_changes(origin, OTHER_KEY)?;
+            self.gaps.needs_all_changes(origin, &Obstacle::OtherKey)?;
         }
         if let Some(it) = target.arrival.filter(|it| !it.is_recalled)
             && !target.order.fits(it.partition, it.timestamp, is_truncation)
         {
             // It is no bad record, since the table would keep deleted rows without a `TRUNCATE`.
-            let gap = format!("{}; {NEW_TOPIC}", TruncationOrder::UNORDERED);
-            self.gaps.context.gap(gap)?;
+            Consumer::Iceberg.report_proven(self.gaps.context, &Obstacle::UnorderedTruncation)?;
         }
         if let Some(it) = target.arrival
             && !target.order.note(it.partition, it.timestamp, is_truncation)
@@ -287,7 +287,8 @@ impl<'a> EnvelopeReader<'a> {
                 self.check_key(target, envelope.key.as_ref())?;
                 let unchanged = after.take_unchanged();
                 if !unchanged.is_empty() && !origin.is_recalled {
-                    self.gaps.needs_all_changes(origin, LACKS_VALUES)?;
+                    self.gaps
+                        .needs_all_changes(origin, &Obstacle::LacksValues)?;
                 }
                 write(target, &envelope, &after, &unchanged, origin).await?;
                 self.check_table(target, &envelope.table)

@@ -3,13 +3,9 @@
 use std::cell::Cell;
 
 use flow_connector_api::{Context, Result};
+use flow_kafka::reconcile::{Consumer, Obstacle};
 
 use super::Origin;
-
-pub(crate) const NEW_TOPIC: &str =
-    "write the source to a new topic, drop the Iceberg table, and use --reset";
-pub(crate) const OTHER_KEY: &str =
-    "the records' key does not identify the rows that they have changed";
 
 /// Reports the gaps that single records reveal, without repeating its warnings.
 pub(super) struct Gaps<'a> {
@@ -41,7 +37,7 @@ impl<'a> Gaps<'a> {
     }
 
     /// Reports a gap if a record that cannot stand in for earlier ones may have replaced some.
-    pub(super) fn needs_all_changes(&self, origin: Origin<'_>, cause: &str) -> Result<()> {
+    pub(super) fn needs_all_changes(&self, origin: Origin<'_>, obstacle: &Obstacle) -> Result<()> {
         if origin.is_recalled {
             self.has_recalled_other_key.set(true);
             return Ok(());
@@ -49,9 +45,6 @@ impl<'a> Gaps<'a> {
         if !origin.may_replace_unread || self.has_warned.replace(true) {
             return Ok(());
         }
-        self.context.gap(format_args!(
-            "compaction has removed unread records from partition {} of topic '{}', and {cause}; {NEW_TOPIC}",
-            origin.partition, self.context.topic
-        ))
+        Consumer::Iceberg.report_proven(self.context, obstacle)
     }
 }

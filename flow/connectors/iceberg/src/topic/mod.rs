@@ -16,6 +16,5 @@ mod sink;
 mod target;
 
 pub use arrival::Origin;
-pub(crate) use gaps::{NEW_TOPIC, OTHER_KEY};
 pub use plan::check;
 pub use sink::TopicSink;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use flow_connector_api::table_sink::{RecordFormat, TableSink};
 use flow_connector_api::{Context, Error, Record, Result, external_name};
 use flow_format::Registry;
+use flow_kafka::reconcile::Obstacle;
 use flow_model::{DataType, Field, Value};
 use iceberg::spec::Type;
 use serde::Serialize;
@@ -14,7 +15,6 @@ use serde::de::DeserializeOwned;
 
 use super::Origin;
 use super::envelope::EnvelopeReader;
-use super::gaps::OTHER_KEY;
 use super::input::{Input, TypedRow, parse_json, unwrapped};
 use super::json::read_text;
 use super::origin::{bytes, describe};
@@ -238,7 +238,10 @@ impl<'a> TopicSink<'a> {
         };
         match names_row {
             true => Ok(()),
-            false => self.envelopes.gaps.needs_all_changes(origin, OTHER_KEY),
+            false => self
+                .envelopes
+                .gaps
+                .needs_all_changes(origin, &Obstacle::OtherKey),
         }
     }
 

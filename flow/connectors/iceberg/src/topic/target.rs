@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use flow_connector_api::{Error, Record, Result};
-use flow_kafka::client::TruncationOrder;
+use flow_kafka::reconcile::TruncationOrder;
 use flow_model::Value;
 use flow_transforms::json::{self, Members};
 use iceberg::spec::{NestedFieldRef, PrimitiveType, Schema, Type};

@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use flow_cdc::envelope::TYPES;
 use flow_connector_api::{Context, Error, Result};
-use flow_kafka::client::{CleanupPolicy, Polled, Removals, has_reached, list_offsets};
+use flow_kafka::client::{Polled, has_reached, list_offsets};
+use flow_kafka::reconcile::{CleanupPolicy, Consumer, Evidence, ExpiryWatch, Obstacle, Removals};
 use serde::{Deserialize, Serialize};
 use thalweg_client::{Client, Fetcher, FetcherConfig, OffsetAt, TopicPartition};
 use tokio::time::Instant;
 
 use crate::commit::Offsets;
-use crate::topic::NEW_TOPIC;
 
 const MARK_INTERVAL: Duration = Duration::from_secs(60);
 /// Comparisons take at most one part in so many of the time.
@@ -30,7 +30,7 @@ pub(super) enum Need {
     LastRows,
     /// Those, and each `TRUNCATE`.
     LastChanges,
-    /// All, because the keys of other source tables can replace those of this one.
+    /// All, because the records are in Avro, and do not show whether source tables share keys.
     AllChanges,
     /// All that are written after the connector's first start, since each becomes a row.
     Appends,
@@ -45,6 +45,8 @@ pub(super) struct History {
     was_compacted: Option<bool>,
     /// Whether one of our sources writes the topic, in a release that gives a `TRUNCATE` a key.
     has_keyed_truncations: bool,
+    /// The table has all deletions from before this time. Release 0.5.0 has stored none.
+    current_at_ms: Option<i64>,
     pub(super) holes: Holes,
 }
 
@@ -65,6 +67,9 @@ pub(super) struct Holes {
     /// Whether the table may have rows that no record of a compacted topic stands for.
     #[serde(default)]
     pub(super) has_other_rows: bool,
+    /// Whether the loss is only [suspected](Evidence::Suspected) in all other uncompared partitions.
+    #[serde(default)]
+    pub(super) is_suspected: bool,
 }
 
 impl Holes {
@@ -93,7 +98,7 @@ pub(super) struct CompactionWatch<'a> {
     pub(super) history: History,
     /// Reads the source of a view, whose own holes may be the filter's.
     source: Fetcher,
-    removals: Removals,
+    expiry: ExpiryWatch,
     /// The topic's end at a moment, which the table has yet to reach, and whether it was compacted.
     mark: Option<(Offsets, Option<bool>)>,
     mark_due: Instant,
@@ -131,9 +136,10 @@ impl<'a> CompactionWatch<'a> {
                 .backfill_ends
                 .get_or_insert_with(|| first_ends.clone());
         }
+        let removals = Removals::of_topic(&client, &context.topic, offsets).await;
         Ok(Self {
             first_ends,
-            removals: Removals::of_topic(&client, &context.topic, offsets).await,
+            expiry: ExpiryWatch::resume(removals, history.current_at_ms, BTreeMap::new()),
             source: Fetcher::new(Arc::clone(&client), FetcherConfig::default()),
             client,
             context,
@@ -186,6 +192,13 @@ impl<'a> CompactionWatch<'a> {
             self.mark_due = Instant::now() + MARK_INTERVAL;
         }
         let reached = self.mark.take_if(|it| has_reached(committed, &it.0));
+        if reached.is_some()
+            && self.history.holes.uncompared.is_empty()
+            && has_reached(committed, &self.fetched)
+        {
+            self.expiry.on_caught_up();
+            self.history.current_at_ms = self.expiry.current_at_ms();
+        }
         let was_compacted = &mut self.history.was_compacted;
         Ok(reached.is_some_and(|(_, it)| std::mem::replace(was_compacted, it) != it))
     }
@@ -208,7 +221,7 @@ impl<'a> CompactionWatch<'a> {
     /// The records that are missing ahead of the table need another comparison.
     pub(super) fn on_compared(&mut self, committed: &Offsets, duration: Duration) {
         self.comparison_due = Instant::now() + duration * (COMPARISON_SHARE - 1);
-        self.removals.on_caught_up();
+        self.expiry.removals.on_caught_up();
         let replacing_until = &self.history.holes.replacing_until;
         self.history.holes.uncompared.retain(|partition, range| {
             *range = committed[partition]..replacing_until[partition];
@@ -258,7 +271,7 @@ impl<'a> CompactionWatch<'a> {
             self.context.topic
         );
         let name = TopicPartition::new(&*self.context.topic, partition);
-        let removed = self.removals.look_up(&name).await?.since(first);
+        let removed = self.expiry.removals.look_up(&name).await?.since(first);
         let may_lack_keyless = !(self.is_backfill && is_backlog)
             && if removed.is_certain {
                 removed.has_keyless
@@ -272,9 +285,17 @@ impl<'a> CompactionWatch<'a> {
             } else {
                 ""
             };
-            return self
-                .context
-                .gap(format_args!("{hole}: {loss}{hint}; {NEW_TOPIC}"));
+            let subject = format!(
+                "partition {partition} of topic '{}' at offset {first}{hint}",
+                self.context.topic
+            );
+            let verdict = Consumer::Iceberg.judge(
+                &subject,
+                Evidence::Proven,
+                &loss,
+                self.context.continues_after_gap,
+            );
+            return verdict.apply(self.context).map(drop);
         }
         if !std::mem::replace(&mut self.has_noted_holes, true) {
             self.context.log(format_args!(
@@ -287,6 +308,13 @@ impl<'a> CompactionWatch<'a> {
             let (holes, end) = (&mut self.history.holes, end.max(polled.next_offset));
             holes.replacing_until.insert(partition, end);
             if !removed.is_replaced() {
+                let is_first = holes
+                    .uncompared
+                    .keys()
+                    .all(|it| holes.replaced.contains(it));
+                holes.is_suspected = (holes.is_suspected || is_first)
+                    && self.history.current_at_ms.is_some()
+                    && self.expiry.judge(&name, first).await?.evidence() < Evidence::Proven;
                 holes.replaced.remove(&partition);
             } else if !holes.uncompared.contains_key(&partition) {
                 holes.replaced.insert(partition);
@@ -317,26 +345,14 @@ impl<'a> CompactionWatch<'a> {
     }
 
     /// Returns what the table may have lost in a hole, if no comparison could bring that back.
-    fn loss(&self, is_compacted: bool, may_lack_keyless: bool) -> Option<&'static str> {
+    fn loss(&self, is_compacted: bool, may_lack_keyless: bool) -> Option<Obstacle> {
         let needs_keyless = match self.need {
-            Need::Appends => {
-                return is_compacted.then_some(
-                    "the topic is compacted, and a table without a key needs every record",
-                );
-            }
-            Need::AllChanges => {
-                return Some(
-                    "with `source-table`, compaction loses changes, since keys and tombstones name no \
-                     table; if the topic has only ever had this table, just remove that option; otherwise \
-                     give each table a topic of its own",
-                );
-            }
+            Need::Appends => return is_compacted.then_some(Obstacle::NeedsEveryRecord),
+            Need::AllChanges => return Some(Obstacle::UnknownTables),
             Need::LastChanges => !self.history.has_keyed_truncations,
             Need::LastRows => self.history.holes.has_other_rows,
         };
-        (needs_keyless && may_lack_keyless).then_some(
-            "compaction drops the records without a key from before the topic was compacted, such as a TRUNCATE",
-        )
+        (needs_keyless && may_lack_keyless).then_some(Obstacle::KeylessRecord)
     }
 
     /// Returns `None` if the connector may not describe the topic.

@@ -14,11 +14,12 @@ use std::time::Duration;
 use flow_connector_api::source::position;
 use flow_connector_api::table::TableStatus;
 use flow_connector_api::table_job::{Interruption, TICK, TableJob, Transforms};
-use flow_connector_api::table_sink::TableSink;
+use flow_connector_api::table_sink::{RecordFormat, TableSink};
 use flow_connector_api::{Context, Error, Record};
 use flow_kafka::client::{
-    Polled, ReaderOptions, Run, TOPIC_ID, TopicReader, epoch_position, list_offsets,
+    Polled, ReaderOptions, TOPIC_ID, TopicReader, epoch_position, list_offsets,
 };
+use flow_kafka::reconcile::{Run, SUSPECTED_LOSS};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use thalweg_client::{LeaderEpochs, OffsetAt, TopicPartition};
@@ -140,6 +141,7 @@ pub async fn write_topic(
         (false, _) => Need::Appends,
         (true, None) if section.format.is_debezium() => Need::LastChanges,
         (true, None) => Need::LastRows,
+        (true, Some(_)) if section.format == RecordFormat::DebeziumJson => Need::LastChanges,
         (true, Some(_)) => Need::AllChanges,
     };
     // The rows of another job can need the deletions that this one reads.
@@ -270,15 +272,24 @@ impl Drain<'_, '_> {
         Box::pin(self.commit()).await?;
         if let Some(writer) = self.sink.writer() {
             let (runtime, holes) = (&*self.runtime, &self.compaction.history.holes);
-            Box::pin(compare_keys(
+            // With `source-table`, a tombstone deletes nothing, since it may be another table's.
+            let may_leave_out = may_filter
+                || !runtime.job.stops_at_bad_records()
+                || self.section.source_table.is_some();
+            let warning = Box::pin(compare_keys(
                 runtime,
                 self.section,
                 &complete,
                 holes,
-                may_filter || !runtime.job.stops_at_bad_records(),
+                may_leave_out,
                 writer,
             ))
             .await?;
+            if let Some(warning) = warning {
+                self.runtime
+                    .job
+                    .set_position(SUSPECTED_LOSS.to_owned(), Some(warning.into()));
+            }
         }
         self.compaction
             .on_compared(&self.committed, started.elapsed());
@@ -333,6 +344,11 @@ impl Drain<'_, '_> {
                 Box::pin(self.commit()).await?;
             }
 
+            if let Some(keys) = self.order.as_mut().and_then(|it| it.moved_keys.as_mut()) {
+                // The writer itself notices a late record, by the table's key.
+                keys.is_superseded(self.runtime.context, partition, input, false)
+                    .await?;
+            }
             self.runtime.job.count_input();
             self.compaction.history.holes.has_other_rows |=
                 input.key.is_none() && !self.section.key.is_empty();

@@ -4,7 +4,8 @@
 //! merge, so the writer also compares each change with those of its key in the same round.
 
 use flow_connector_api::Result;
-use flow_kafka::client::{Merge, TopicReader, has_reached};
+use flow_kafka::client::{TopicReader, has_reached};
+use flow_kafka::reconcile::{Consumer, Merge, MovedKeys};
 
 use super::Runtime;
 use super::recall::recall_keys;
@@ -14,6 +15,8 @@ use crate::topic::TopicSink;
 /// Divides the merge of partitions into rounds, and tracks where each round starts.
 pub(super) struct Order {
     pub(super) merge: Merge,
+    /// The check of the backlog, until the first round ends.
+    pub(super) moved_keys: Option<MovedKeys>,
     /// Where the current or the next round starts.
     round_start: Offsets,
     /// The start of the round at the table's last commit, for the checkpoint.
@@ -42,7 +45,16 @@ impl Order {
         let passed = Offsets::new();
         recall_keys(runtime, sink, reader, &starts, offsets, &passed, None).await?;
 
+        let (client, topic) = (runtime.job.client(), &runtime.context.topic);
+        let moved_keys = MovedKeys::open(
+            Consumer::Iceberg,
+            client,
+            topic,
+            reader.partition_count(),
+            offsets,
+        );
         Ok(Self {
+            moved_keys: Some(moved_keys.await?),
             merge: Merge::new(offsets),
             committed_round_start: round_start.clone(),
             round_start,
@@ -53,7 +65,7 @@ impl Order {
     /// Ends the round if all its records are staged.
     pub(super) fn end_round(&mut self, staged: &Offsets, sink: &mut TopicSink<'_>) -> Result<()> {
         if self.is_in_round && self.merge.is_round_complete() {
-            self.is_in_round = false;
+            (self.is_in_round, self.moved_keys) = (false, None);
             self.round_start.clone_from(staged);
             sink.writer().map_or(Ok(()), |it| it.forget_arrivals())?;
         }

@@ -2,7 +2,8 @@
 
 use flow_connector_api::source::Positions;
 use flow_connector_api::{Error, Record, Result};
-use flow_kafka::client::{Survey, TopicReader};
+use flow_kafka::client::TopicReader;
+use flow_kafka::reconcile::Survey;
 
 use super::Runtime;
 use crate::commit::Offsets;

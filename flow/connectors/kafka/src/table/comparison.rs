@@ -9,29 +9,23 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
-use std::time::Duration;
 
 use flow_connector_api::table::StoredKeys;
 use flow_model::{Kind, Row, Value, codec};
-use flow_state::{Error, LocalStore, Result};
+use flow_state::{Error, Result};
 use serde::{Deserialize, Serialize};
 use thalweg_client::{Fetcher, OffsetAt, TopicPartition};
 use thalweg_model::batch::Record;
-use tokio::time::timeout;
 
-use super::ON_GAP;
 use super::change_events::ChangeEvents;
 use super::decoder::{Decoded, Entry, RecordDecoder};
-use super::latest_rows::{Key, LatestRows, Version};
 use super::rows::for_each_batch;
 use super::second_reading::{SecondReading, partition_counts};
 use super::truncation::{EXPIRED, unfollowed, unordered};
-use crate::client::{Placement, Removals, SharedKeys, key_columns};
-
-/// The job's other sources, its commits and a stop wait at most this long for a response.
-const STEP_TIMEOUT: Duration = Duration::from_millis(100);
-pub(super) const OTHER_TOPIC: &str = "the job has rows of a topic that it no longer reads";
-const OTHER_KEY: &str = "the records' key does not identify the rows";
+use crate::reconcile::{
+    Evidence, KeySchemas, KeyVersions, LatestRecords, Obstacle, Placement, Removals, SharedKeys,
+    Verdict, Version, key_columns, order_versions,
+};
 
 /// A partition, and the offsets that the job may have read out of order, up to its position.
 pub(super) type Extent = (TopicPartition, Range<i64>);
@@ -59,7 +53,7 @@ pub(super) struct Findings {
     /// Whether the stored keys include those of all sinks.
     pub(super) covers_sinks: bool,
     /// Why a key can lack a record although it was not deleted.
-    pub(super) other_cause: Option<&'static str>,
+    pub(super) other_cause: Option<Obstacle>,
     /// The stored keys without a record that were kept for that cause.
     pub(super) kept: u64,
     /// By topic, the oldest timestamp of a row whose tombstone would be in another partition, and
@@ -68,6 +62,7 @@ pub(super) struct Findings {
     /// The partitions in which a tombstone may have expired unread, and whether that is certain.
     pub(super) with_holes: BTreeMap<TopicPartition, bool>,
     pub(super) keys: SharedKeys,
+    pub(super) schemas: KeySchemas,
 }
 
 /// One comparison, which advances in short steps.
@@ -82,7 +77,9 @@ pub(super) struct Comparison {
     events: Option<ChangeEvents>,
     key: Vec<usize>,
     pub(super) has_stored_keys: bool,
-    rows: LatestRows,
+    rows: LatestRecords,
+    /// The end of the compacted part of each partition, if tables may share keys.
+    compacted_until: Vec<i64>,
     /// For each topic, by all its partitions and by those with records. A producer can ignore added
     /// partitions, as our own sources do.
     placements: BTreeMap<String, [Placement; 2]>,
@@ -103,8 +100,7 @@ impl Comparison {
         doubts: Doubts,
         extents: Vec<Extent>,
         stored: Option<StoredKeys<'_>>,
-        store: LocalStore,
-        removals: Removals,
+        mut removals: Removals,
     ) -> Result<Self> {
         let partitions = || extents.iter().map(|it| &it.0);
         let starts = table.offsets(partitions(), OffsetAt::Earliest)?;
@@ -121,20 +117,20 @@ impl Comparison {
                 },
             );
             if start > 0 {
-                findings.other_cause = Some("retention has removed records too");
+                findings.other_cause = Some(Obstacle::Retention);
                 let has_keys = stored.as_ref().is_some_and(|it| it.covers_sinks);
                 lacks_truncated_rows |= doubts.is_truncated && (!has_keys || start > recent.start);
             }
         }
         if table.layout.value.format.expects_several_tables() {
-            findings.other_cause = Some(OTHER_KEY);
+            findings.other_cause = Some(Obstacle::OtherKey);
         }
 
         if stored.as_ref().is_some_and(|it| it.has_other_rows) {
-            findings.other_cause = Some(OTHER_TOPIC);
+            findings.other_cause = Some(Obstacle::OtherTopic);
         }
         findings.covers_sinks = stored.as_ref().is_some_and(|it| it.covers_sinks);
-        let (mut rows, has_stored_keys) = (LatestRows::new(store), stored.is_some());
+        let (mut rows, has_stored_keys) = (LatestRecords::default(), stored.is_some());
         let key = stored
             .as_ref()
             .map_or(&table.layout.primary_key, |it| &it.columns)
@@ -160,7 +156,19 @@ impl Comparison {
         if let Some(events) = &mut events {
             events.time_columns.clone_from(&table.time_columns);
         }
+        findings.schemas = KeySchemas::new(true);
+        let mut compacted_until = Vec::new();
+        for partition in partitions().filter(|_| doubts.may_share_keys) {
+            compacted_until.push(
+                table
+                    .context
+                    .runtime
+                    .block_on(removals.look_up(partition))?
+                    .compacted_until(),
+            );
+        }
         Ok(Self {
+            compacted_until,
             placements: placements.collect(),
             unread: partitions().cloned().zip(0..).collect(),
             times: vec![0; extents.len()],
@@ -205,24 +213,17 @@ impl Comparison {
         Ok(Some(changes))
     }
 
-    /// Returns the topics whose keys may have changed partitions.
-    pub(super) fn grown_topics(&self) -> impl Iterator<Item = &String> {
+    /// Returns the topics whose keys may have changed partitions, and whether their partitioner is known.
+    pub(super) fn grown_topics(&self) -> impl Iterator<Item = (&String, bool)> {
         let placements = self.placements.iter();
         placements
             .filter(|(_, it)| it.iter().all(Placement::may_have_moved_keys))
-            .map(|(topic, _)| topic)
+            .map(|(topic, it)| (topic, it[0].is_known()))
     }
 
     /// A record that is compacted meanwhile has a successor, so the reading has no fixed end.
     fn fetch(&mut self) -> Result<()> {
-        let poll = async { timeout(STEP_TIMEOUT, self.fetcher.poll()).await };
-        for fetched in self
-            .table
-            .context
-            .runtime
-            .block_on(poll)
-            .unwrap_or(Ok(Vec::new()))?
-        {
+        for fetched in self.table.poll(&mut self.fetcher)? {
             let Some(&index) = self.unread.get(&fetched.partition) else {
                 continue;
             };
@@ -260,12 +261,19 @@ impl Comparison {
         }
 
         self.has_keyless_records |= entry.0.key.is_none();
+        if let Some(key) = entry.0.key.filter(|_| self.placements.len() == 1) {
+            self.findings.schemas.note(key);
+        }
         let named = self.deletion_of(partition, entry)?;
         if named.is_none() {
-            self.findings.other_cause = Some(OTHER_KEY);
+            self.findings.other_cause = Some(Obstacle::OtherKey);
         }
         if self.doubts.may_share_keys {
-            self.note_table(&entry.0, named.is_some());
+            self.note_table(
+                &entry.0,
+                named.is_some(),
+                offset < self.compacted_until[index],
+            );
         }
         if !is_read || (decoded.rows.is_empty() && entry.0.value.is_some()) {
             for row in decoded.rows.iter().chain(&named) {
@@ -294,7 +302,8 @@ impl Comparison {
                     timestamp,
                     offset,
                     record_key: record_key.unwrap_or_default().to_vec(),
-                    row,
+                    is_row: row.kind.adds(),
+                    row: codec::to_bytes(&row.values),
                 },
             )?;
         }
@@ -303,13 +312,19 @@ impl Comparison {
 
     /// The tables that `table.include` selects are one table to the job, so only the key of another
     /// one's record does harm.
-    fn note_table(&mut self, record: &Record<'_>, names_row: bool) {
+    fn note_table(&mut self, record: &Record<'_>, names_row: bool, is_compacted: bool) {
         let keys = &mut self.findings.keys;
         match self.events.as_mut().and_then(|it| it.includes(record)) {
-            None => keys.note([record.key, record.value], record.headers.map(|it| it.key)),
-            Some(false) if names_row && !keys.are_found => {
+            None => keys.note(
+                [record.key, record.value],
+                record.headers.map(|it| it.key),
+                is_compacted,
+            ),
+            Some(false) if names_row && is_compacted && !keys.are_found() => {
                 let width = record.key.and_then(key_columns).map(|it| it.len());
-                keys.are_found = width == Some(self.table.layout.primary_key.len());
+                if width == Some(self.table.layout.primary_key.len()) {
+                    keys.note_rival();
+                }
             }
             Some(_) => {}
         }
@@ -363,21 +378,24 @@ impl Comparison {
     }
 
     /// Returns the change that the job may lack for a key.
-    fn change(&mut self, mut key: Key, time_ms: i64) -> Result<Option<Row>> {
-        let Some(mut newest) = self.take_newest(&mut key.versions)? else {
+    fn change(&mut self, mut key: KeyVersions, time_ms: i64) -> Result<Option<Row>> {
+        let Some(newest) = self.take_newest(&mut key.versions)? else {
             let is_gone = key.is_stored && !key.is_mentioned;
             let is_certain = self.findings.other_cause.is_none() || self.doubts.is_truncated;
             self.findings.kept += u64::from(is_gone && !is_certain);
             return Ok((is_gone && is_certain).then(|| self.deletion(&key, time_ms)));
         };
+        let row = |kind| Row {
+            kind,
+            values: values_of(&newest.row),
+        };
         let may_be_stored = key.is_stored || !self.has_stored_keys;
-        if newest.row.kind.adds() && self.is_truncated(&newest)? {
-            newest.row.kind = Kind::Delete;
-            return Ok((self.doubts.is_truncated && may_be_stored).then_some(newest.row));
+        if newest.is_row && self.is_truncated(&newest)? {
+            return Ok((self.doubts.is_truncated && may_be_stored).then(|| row(Kind::Delete)));
         }
         // A job that has missed no record has this row, and its keys are not listed.
         let is_in_job = may_be_stored || !self.doubts.lacks_records;
-        if newest.row.kind.adds() && is_in_job && self.may_have_lost_tombstone(&newest) {
+        if newest.is_row && is_in_job && self.may_have_lost_tombstone(&newest) {
             let topic = self.place(&newest).topic.to_string();
             let oldest = self.findings.left_behind.entry(topic).or_insert(i64::MAX);
             *oldest = newest.timestamp.min(*oldest);
@@ -389,10 +407,11 @@ impl Comparison {
         if self.has_keyless_records || !key.versions.iter().any(may_have_won) {
             return Ok(None);
         }
-        if self.table.layout.is_upsert && newest.row.kind.adds() {
-            newest.row.kind = Kind::UpdateAfter;
-        }
-        Ok(Some(newest.row))
+        Ok(Some(row(match newest.is_row {
+            false => Kind::Delete,
+            true if self.table.layout.is_upsert => Kind::UpdateAfter,
+            true => Kind::Insert,
+        })))
     }
 
     fn place(&self, version: &Version) -> &TopicPartition {
@@ -406,34 +425,28 @@ impl Comparison {
 
     /// Removes the newest version of a key. It fails if nothing tells which one that is.
     fn take_newest(&self, versions: &mut Vec<Version>) -> Result<Option<Version>> {
-        versions.sort_by_key(|it| (self.is_recent(it), it.timestamp, it.partition));
-        let Some(mut newest) = versions.pop() else {
-            return Ok(None);
-        };
-        for other in versions.iter_mut().filter(|it| self.is_recent(it)) {
-            let (earlier, later) = (self.place(&newest), self.place(other));
-            let has_moved = !self.has_keyless_records
+        let has_moved = |from: &Version, to: &Version| {
+            let (earlier, later) = (self.place(from), self.place(to));
+            !self.has_keyless_records
                 && earlier.topic == later.topic
-                && other.record_key == newest.record_key
+                && from.record_key == to.record_key
                 && self.placements[&*later.topic][0].has_moved(
-                    &other.record_key,
+                    &to.record_key,
                     earlier.partition,
                     later.partition,
-                );
-            let differs =
-                other.row != newest.row && (other.row.kind.adds() || newest.row.kind.adds());
-            if has_moved && other.timestamp == newest.timestamp {
-                std::mem::swap(other, &mut newest);
-            } else if has_moved && differs && !self.table.scan.continues_at_gap {
-                return Err(format!(
-                    "the key of {earlier} offset {} has moved to {later} with the added partitions, but its record at offset {} there has \
-                     the older timestamp, so either may be current. Write the current row of such keys again, or set \
-                     '{ON_GAP}' = 'continue' to go by the timestamps",
-                    newest.offset, other.offset
-                ).into());
+                )
+        };
+        let other = order_versions(versions, |it| self.is_recent(it), has_moved);
+        if let Some((newest, other)) = versions.last().zip(other) {
+            let places = [newest, &versions[other]].map(|it| (self.place(it).clone(), it.offset));
+            if let Verdict::Stop(message) = self
+                .table
+                .judge(Evidence::Proven, &Obstacle::OlderTimestamp(places))
+            {
+                return Err(message.into());
             }
         }
-        Ok(Some(newest))
+        Ok(versions.pop())
     }
 
     /// Whether the key of a version has moved, in a topic whose other partitions lack records.
@@ -459,12 +472,12 @@ impl Comparison {
         }
     }
 
-    fn deletion(&self, key: &Key, time_ms: i64) -> Row {
+    fn deletion(&self, key: &KeyVersions, time_ms: i64) -> Row {
         let mut values = vec![Value::Null; self.table.layout.width];
         for column in &self.table.time_columns {
             values[*column] = Value::millis(time_ms);
         }
-        for (column, value) in self.key.iter().zip(key.values()) {
+        for (column, value) in self.key.iter().zip(values_of(&key.key)) {
             values[*column] = value;
         }
         Row {
@@ -472,4 +485,8 @@ impl Comparison {
             values,
         }
     }
+}
+
+fn values_of(encoded: &[u8]) -> Vec<Value> {
+    codec::from_bytes(encoded).expect("this comparison has encoded them")
 }

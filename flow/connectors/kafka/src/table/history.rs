@@ -14,7 +14,8 @@ use thalweg_model::batch::{BatchHeader, Record};
 use super::decoder::RecordDecoder;
 use super::scan::Bound;
 use super::{KafkaTable, registry};
-use crate::client::{CleanupPolicy, MARK, Position, Removals};
+use crate::client::{MARK, Position};
+use crate::reconcile::{CleanupPolicy, Removals};
 
 /// The offsets of one partition.
 pub struct Extent {

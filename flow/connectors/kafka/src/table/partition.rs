@@ -3,16 +3,37 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
 use thalweg_client::{Fetched, LeaderEpochs};
 use thalweg_model::batch::StoredBatch;
 
 use super::reader::{self, Split};
 use super::repair::Standing;
+use crate::client::CommitStamp;
+
+/// What the checkpoint of a partition keeps about the state that its rows so far amount to.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CutNotes {
+    /// The commit of the last record that was read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) last_commit: Option<CommitStamp>,
+    /// The end that the partition had at the job's first start, until it is reached.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) backfill_until: Option<i64>,
+    /// The records before this offset may supersede ones that were compacted unread.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) compacted_until: Option<i64>,
+    /// Whether the backfill of a table without a key takes only the last record of each record key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) goes_by_record_keys: bool,
+}
 
 /// The part of a fetch response for one partition.
 struct Response {
     fetched: Fetched,
     leader_epochs: LeaderEpochs,
+    /// The stamp of each batch, or nothing if the table has no transactions.
+    stamps: Vec<Option<CommitStamp>>,
     /// Whether the log lacks records among its offsets.
     has_holes: bool,
     /// Its size, until the fetch task is told that there is room for as much again.
@@ -28,8 +49,11 @@ pub(super) struct Partition {
     /// The offset at which the next read starts, if the last one has ended within its batches.
     resumes_at: Option<i64>,
     pub(super) end_offset: Option<i64>,
-    /// The offset, the leader epoch and the notes for repairs of the last checkpoint.
-    pub(super) checkpointed: Option<(i64, Option<i32>, Option<Standing>)>,
+    /// The end offset of this run's first response.
+    pub(super) first_end: Option<i64>,
+    pub(super) notes: CutNotes,
+    /// The offset, the leader epoch and the notes of the last checkpoint.
+    pub(super) checkpointed: Option<(i64, Option<i32>, Option<Standing>, CutNotes)>,
 }
 
 impl Partition {
@@ -40,13 +64,25 @@ impl Partition {
             batches_read: 0,
             resumes_at: None,
             end_offset: None,
+            first_end: None,
+            notes: CutNotes::default(),
             checkpointed: None,
         }
     }
 
-    pub(super) fn add(&mut self, fetched: Fetched, leader_epochs: LeaderEpochs, has_holes: bool) {
+    pub(super) fn add(
+        &mut self,
+        fetched: Fetched,
+        leader_epochs: LeaderEpochs,
+        has_holes: bool,
+        may_have_stamps: bool,
+    ) {
         self.end_offset = Some(fetched.end_offset);
+        let first_end = self.first_end.unwrap_or(i64::MAX);
+        self.first_end = Some(first_end.min(fetched.end_offset));
+        let stamped = fetched.batches.iter().filter(|_| may_have_stamps);
         self.responses.push_back(Response {
+            stamps: stamped.map(CommitStamp::of).collect(),
             reserved_bytes: Some(reader::size(&fetched)),
             fetched,
             leader_epochs,
@@ -54,8 +90,43 @@ impl Partition {
         });
     }
 
+    /// Returns the first offset and the stamp of each fetched batch that has unread records.
+    pub(super) fn unread_stamps(&self) -> impl Iterator<Item = (i64, Option<CommitStamp>)> {
+        let recalls_until = self.split.position.recalls_until.unwrap_or(0);
+        self.responses
+            .iter()
+            .enumerate()
+            .flat_map(move |(index, response)| {
+                let batches = response.fetched.batches.iter().zip(&response.stamps);
+                let unread = batches.skip(if index == 0 { self.batches_read } else { 0 });
+                unread.map(move |(batch, stamp)| {
+                    let first = batch.header().base_offset;
+                    (first, stamp.filter(|_| first >= recalls_until))
+                })
+            })
+    }
+
+    /// Whether the job has yet to reach an offset, and can.
+    pub(super) fn is_before(&self, offset: i64) -> bool {
+        self.split.position.offset < offset.min(self.split.stop_offset)
+    }
+
+    /// Forgets the offsets in the notes that were reached, or that a truncated log no longer has.
+    pub(super) fn update_notes(&mut self) {
+        let end = self.end_offset.unwrap_or(i64::MAX);
+        let until = [self.notes.backfill_until, self.notes.compacted_until];
+        [self.notes.backfill_until, self.notes.compacted_until] =
+            until.map(|it| it.filter(|until| self.is_before(end.min(*until))));
+        self.notes.goes_by_record_keys &= self.notes.backfill_until.is_some();
+    }
+
     pub(super) fn has_response(&self) -> bool {
         !self.responses.is_empty()
+    }
+
+    /// Whether the log lacks records among the offsets of a response that is unread.
+    pub(super) fn has_holes(&self) -> bool {
+        self.responses.iter().any(|it| it.has_holes)
     }
 
     /// Whether the next read starts a response among whose offsets the log lacks records.
@@ -115,6 +186,9 @@ impl Partition {
             records += batch.header().record_count as usize;
             next_offset = batch.header().next_offset().value();
             batches.push(batch.clone());
+            if batch.header().base_offset < limit {
+                self.notes.last_commit = response.stamps.get(self.batches_read).copied().flatten();
+            }
             if next_offset > limit {
                 // The rest of this batch is for the next call.
                 break;
@@ -145,11 +219,12 @@ impl Partition {
         else {
             return;
         };
+        // The first read of the response has judged its holes.
+        *has_holes = false;
         if let Some(offset) = unread {
             let is_read = |batch: &StoredBatch| batch.header().next_offset().value() <= offset;
             self.batches_read = fetched.batches.partition_point(is_read);
-            // The first read of the response has judged its holes.
-            *has_holes = false;
+
             self.resume_at(offset);
         } else if self.batches_read == fetched.batches.len() {
             self.responses.pop_front();

@@ -4,7 +4,7 @@
 //! partitions. The job notes such a doubt in its checkpoint, reads on to the end that the topics
 //! had then, and makes one [comparison](super::comparison).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -15,23 +15,17 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use thalweg_client::{OffsetAt, TopicPartition};
 
-use super::ON_GAP;
-use super::comparison::{Comparison, Doubts, OTHER_TOPIC};
+use super::comparison::{Comparison, Doubts};
 use super::decoder::Entry;
 use super::reader::Split;
 use super::second_reading::{SecondReading, partition_counts};
 use super::truncation::{can_compare, unordered};
-use crate::client::{ExpiryWatch, Hole, Placement, Removals, SharedKeys};
+use crate::reconcile::{
+    Evidence, ExpiryWatch, Hole, KeySchemas, Obstacle, Placement, Removals, Verdict,
+};
 
 /// Comparisons take at most one part in so many of the time.
 const COMPARISON_SHARE: u32 = 4;
-const NO_KEY: &str = "the table has no PRIMARY KEY by which later records could replace them";
-const MOVED_KEYS: &str =
-    "keys may have changed partitions, where the old record of a deleted key looks current";
-const KEYLESS: &str = "one of them had no key, so that nothing stands in for it";
-const OWN_TOPIC: &str = "Write each table to a new topic of its own and start the job on that with --reset --allow-inexact";
-const NEW_TOPIC: &str =
-    "Write the table to a new topic and start the job on that with --reset --allow-inexact";
 
 /// What the checkpoint of a partition keeps for repairs.
 #[derive(Default, Serialize, Deserialize)]
@@ -43,10 +37,13 @@ pub(super) struct RepairNotes {
     ordered_until: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     floor: Option<i64>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    suspected_losses: BTreeSet<String>,
 }
 
-/// The notes whose change needs a checkpoint: the doubts, and the offset up to which order holds.
-pub(super) type Standing = (Option<Doubts>, i64);
+/// The notes whose change needs a checkpoint: the doubts, the offset up to which order holds, and
+/// the number of suspected losses.
+pub(super) type Standing = (Option<Doubts>, i64, usize);
 
 /// How far the job has read a partition.
 pub(super) struct Progress {
@@ -84,6 +81,11 @@ pub(super) struct Repairs {
     placements: BTreeMap<String, Placement>,
     pub(super) doubts: Option<Doubts>,
     has_holes: bool,
+    /// The warnings for the job's readers, which last until it reads the table from its start.
+    pub(super) suspected_losses: BTreeSet<String>,
+    /// The keys of a new job's backlog, and whether a tombstone may have expired before its start.
+    schemas: KeySchemas,
+    has_earlier_holes: bool,
     /// Whether the job has never caught up, so that any tombstone may have expired unread.
     is_new: bool,
     phase: Phase,
@@ -100,7 +102,7 @@ impl Repairs {
         let is_backfill =
             checkpoints.is_empty()? || splits.iter().all(|it| it.position.offset == 0);
         let (mut partitions, mut doubts, mut current_at_ms) = (Vec::new(), None, None);
-        let mut floors = BTreeMap::new();
+        let (mut floors, mut suspected_losses) = (BTreeMap::new(), BTreeSet::new());
         for split in splits {
             let notes: RepairNotes = checkpoints.get(&split.name)?.unwrap_or_default();
             floors.extend(notes.floor.map(|it| (split.partition.clone(), it)));
@@ -108,6 +110,7 @@ impl Repairs {
                 doubts.or(notes.doubts),
                 current_at_ms.max(notes.current_at_ms),
             );
+            suspected_losses.extend(notes.suspected_losses);
             let ordered_until = notes.ordered_until.unwrap_or(split.position.offset);
             partitions.push(Partition {
                 name: split.partition.clone(),
@@ -138,6 +141,9 @@ impl Repairs {
             partitions,
             doubts,
             has_holes: false,
+            suspected_losses,
+            schemas: KeySchemas::new(true),
+            has_earlier_holes: false,
             phase: Phase::Reading,
             not_before: clock::now(),
         })
@@ -146,6 +152,12 @@ impl Repairs {
     pub(super) fn notes(&self, partition: usize) -> RepairNotes {
         RepairNotes {
             doubts: self.doubts,
+            suspected_losses: self
+                .suspected_losses
+                .iter()
+                .filter(|_| partition == 0)
+                .cloned()
+                .collect(),
             current_at_ms: self.expiry.current_at_ms(),
             ordered_until: Some(self.partitions[partition].ordered_until),
             floor: self
@@ -157,7 +169,11 @@ impl Repairs {
     }
 
     pub(super) fn standing(&self, partition: usize) -> Standing {
-        (self.doubts, self.partitions[partition].ordered_until)
+        (
+            self.doubts,
+            self.partitions[partition].ordered_until,
+            self.suspected_losses.len(),
+        )
     }
 
     fn has_key(&self) -> bool {
@@ -176,32 +192,48 @@ impl Repairs {
         }));
     }
 
-    /// Comes before the job passes offsets that have no record.
-    pub(super) fn on_hole(&mut self, partition: &TopicPartition, offset: i64) -> Result<()> {
-        let judged = self.expiry.judge(partition, offset);
-        let hole = self.table.context.runtime.block_on(judged)?;
-        let is_first = hole > Hole::Filtered && !std::mem::replace(&mut self.has_holes, true);
-        if !self.has_key() {
-            let stops = hole > Hole::Filtered
-                && !self.table.scan.continues_at_gap
-                && self.tombstone_life_ms(&partition.topic)?.is_some();
-            if is_first || stops {
-                self.report(NO_KEY, stops.then_some("Declare the PRIMARY KEY"))?;
-            }
-            return Ok(());
+    /// Comes before the job passes offsets that have no record. Up to `current_until`, it reads only
+    /// the last record of each key. Returns whether compaction has made the hole.
+    pub(super) fn on_hole(
+        &mut self,
+        partition: &TopicPartition,
+        offset: i64,
+        current_until: i64,
+    ) -> Result<bool> {
+        let runtime = self.table.context.runtime.clone();
+        let hole = runtime.block_on(self.expiry.judge(partition, offset))?;
+        if hole == Hole::Filtered {
+            return Ok(false);
+        }
+        self.has_holes = true;
+        self.has_earlier_holes |= hole == Hole::Earlier;
+
+        if self.table.lacks_key() {
+            let answer = runtime.block_on(self.expiry.removals.look_up(partition))?;
+            let removed = answer.since(offset.max(current_until));
+            let evidence = match offset < current_until {
+                _ if removed.is_rewritten => Evidence::Proven,
+                // The last records of the backfill stay until compaction passes its end.
+                true if removed.is_certain => Evidence::None,
+                true => Evidence::Suspected,
+                false => Evidence::proven_if(self.tombstone_life_ms(&partition.topic)?.is_some()),
+            };
+            return self
+                .report(evidence, &Obstacle::NoPrimaryKey)
+                .map(|()| true);
         }
         if hole == Hole::Keyless {
-            self.report(KEYLESS, Some(NEW_TOPIC))?;
+            self.report(Evidence::Proven, &Obstacle::KeylessRecord)?;
         }
-        if hole > Hole::Filtered && self.table.layout.value.format.expects_several_tables() {
+        if self.table.layout.value.format.expects_several_tables() {
             self.doubts.get_or_insert_default().may_share_keys = true;
         }
-        if hole > Hole::Earlier {
+        if hole.evidence() > Evidence::None {
             let doubts = self.doubts.get_or_insert_default();
             doubts.lacks_records = true;
-            doubts.is_overdue |= hole >= Hole::Overdue;
+            doubts.is_overdue |= hole.evidence() == Evidence::Proven;
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Returns `delete.retention.ms`, if a topic is known to be compacted.
@@ -216,6 +248,16 @@ impl Repairs {
         if !self.has_key() || entries.is_empty() {
             return;
         }
+        if self.is_new && self.table.scan.topics.single().is_some() {
+            entries
+                .iter()
+                .filter_map(|it| it.0.key)
+                .for_each(|it| self.schemas.note(it));
+            if self.has_earlier_holes && self.schemas.are_several() {
+                self.doubts.get_or_insert_default().lacks_records = true;
+            }
+        }
+
         let Partition {
             name, is_unused, ..
         } = &mut self.partitions[index];
@@ -327,7 +369,6 @@ impl Repairs {
             doubts,
             extents,
             stored,
-            checkpoints.side_store()?,
             self.expiry.removals.clone(),
         )?;
         let is_read = |name: &String| {
@@ -336,7 +377,7 @@ impl Repairs {
                 .any(|it| *name == format!("{}-{}", it.name.topic, it.name.partition))
         };
         if !checkpoints.all::<IgnoredAny>()?.keys().all(is_read) {
-            comparison.findings.other_cause = Some(OTHER_TOPIC);
+            comparison.findings.other_cause = Some(Obstacle::OtherTopic);
         }
         self.phase = Phase::Comparing(Box::new(comparison), started);
         Ok(())
@@ -365,10 +406,21 @@ impl Repairs {
 
     fn conclude(&mut self, comparison: &Comparison) -> Result<()> {
         let (doubts, findings) = (self.doubts.take().unwrap_or_default(), &comparison.findings);
-        if findings.keys.are_found {
-            self.report(SharedKeys::CAUSE, Some(OWN_TOPIC))?;
+        if findings.keys.are_found() {
+            self.report(Evidence::Proven, &Obstacle::SharedKeys)?;
         }
-        for topic in comparison.grown_topics() {
+        if let Some(&has_expired) = findings
+            .with_holes
+            .values()
+            .max()
+            .filter(|_| findings.schemas.are_several())
+        {
+            self.report(
+                Evidence::proven_if(has_expired || doubts.is_overdue),
+                &Obstacle::KeySchemas,
+            )?;
+        }
+        for (topic, is_partitioner_known) in comparison.grown_topics() {
             let of_topic = findings
                 .with_holes
                 .iter()
@@ -385,17 +437,18 @@ impl Repairs {
                         })
                 }
                 Some(_) => doubts.is_overdue,
+                None if is_partitioner_known => continue,
                 None => false,
             };
             if stops || self.has_holes || doubts.lacks_records {
-                self.report(MOVED_KEYS, stops.then_some(NEW_TOPIC))?;
+                self.report(Evidence::proven_if(stops), &Obstacle::MovedKeys)?;
             }
         }
         let lacks_keys = doubts.lacks_records && !findings.covers_sinks;
-        match findings.other_cause {
+        match &findings.other_cause {
             Some(cause) if lacks_keys || findings.kept > 0 => {
                 let stops = doubts.is_overdue && (findings.kept > 0 || !comparison.has_stored_keys);
-                self.report(cause, stops.then_some(NEW_TOPIC))?;
+                self.report(Evidence::proven_if(stops), cause)?;
             }
             None if lacks_keys => (self.doubts, self.phase) = (Some(doubts), Phase::AwaitingReplay),
             Some(_) | None => {}
@@ -412,27 +465,18 @@ impl Repairs {
         self.phase = Phase::Reading;
         let stops = self.doubts.take().is_some_and(|it| it.is_overdue);
         outcome.or_else(|cause| {
-            self.report(
-                &format!("no replay can correct the job's sinks ({cause})"),
-                stops.then_some("Start it with --rebuild, which says what it needs"),
-            )
+            self.report(Evidence::proven_if(stops), &Obstacle::RefusedReplay(cause))
         })
     }
 
-    /// Reports rows of which nothing tells whether they were deleted. With a `remedy` the job stops.
-    fn report(&self, cause: &str, remedy: Option<&str>) -> Result<()> {
-        let doubt = format!(
-            "compaction has removed unread records of `{}`, and {cause}",
-            self.table.name
-        );
-        if let Some(remedy) = remedy.filter(|_| !self.table.scan.continues_at_gap) {
-            return Err(format!(
-                "{doubt}, so the job may keep deleted rows. {remedy}, or set '{ON_GAP}' = 'continue' to keep those rows"
-            ).into());
+    fn report(&mut self, evidence: Evidence, obstacle: &Obstacle) -> Result<()> {
+        match self.table.judge(evidence, obstacle) {
+            Verdict::Stop(message) => return Err(message.into()),
+            Verdict::Warn(message) if self.suspected_losses.insert(message.clone()) => {
+                tracing::warn!("{message}")
+            }
+            Verdict::Warn(_) | Verdict::Continue => {}
         }
-        tracing::warn!(
-            "{doubt}; the results may keep rows that those records have deleted or replaced"
-        );
         Ok(())
     }
 }

@@ -2,15 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use flow_connector_api::table::Context;
 use flow_model::Need;
 use flow_state::Result;
-use thalweg_client::{Client, Fetcher, FetcherConfig, OffsetAt, TopicPartition};
+use thalweg_client::{Client, Fetched, Fetcher, FetcherConfig, OffsetAt, TopicPartition};
+use tokio::time::timeout;
 
 use super::decoder::RecordDecoder;
 use super::layout::Layout;
 use super::scan::{Bound, Scan};
+use crate::reconcile::{Consumer, Evidence, Obstacle, Verdict};
+
+/// The job's other sources, its commits and a stop wait at most this long for a response.
+const STEP_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The connection and the definition of a source's table.
 pub(super) struct SecondReading {
@@ -33,6 +39,30 @@ impl SecondReading {
             ..defaults
         };
         Fetcher::new(Arc::clone(&self.client), config)
+    }
+
+    /// Returns the responses that arrive within a moment.
+    pub(super) fn poll(&self, fetcher: &mut Fetcher) -> Result<Vec<Fetched>> {
+        let poll = async { timeout(STEP_TIMEOUT, fetcher.poll()).await };
+        Ok(self
+            .context
+            .runtime
+            .block_on(poll)
+            .unwrap_or(Ok(Vec::new()))?)
+    }
+
+    /// Whether only their values identify the table's rows. An upsert table without key columns has one row.
+    pub(super) fn lacks_key(&self) -> bool {
+        self.layout.primary_key.is_empty() && !self.layout.is_upsert
+    }
+
+    pub(super) fn judge(&self, evidence: Evidence, obstacle: &Obstacle) -> Verdict {
+        Consumer::Job.judge(
+            &format!("`{}`", self.name),
+            evidence,
+            obstacle,
+            self.scan.continues_at_gap,
+        )
     }
 
     /// Returns a decoder for the used columns and the primary key.

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use flow_connector_api::Record;
 use flow_connector_api::table::{
-    Availability, Context, Emit, Intake, PartitionOffsets, RepairStep, Source, StoredKeys,
+    Availability, Context, Cut, Emit, Intake, PartitionOffsets, RepairStep, Source, StoredKeys,
+    Transactional,
 };
 use flow_engine::{CHUNK_ROWS, Prepared};
 use flow_format::{Outcome, RecordError};
@@ -23,13 +24,16 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::KafkaTable;
 use super::change_events::{ChangeEvents, EventNotes};
+use super::current_rows::CurrentRows;
+use super::cut::Opening;
 use super::decoder::{Decoded, Entry, RecordDecoder};
 use super::old_rows::OldRowCheck;
-use super::partition::Partition;
+use super::partition::{CutNotes, Partition};
 use super::pieces::{self, Notes, corrupt};
 use super::prefetch;
 use super::reader::{Event, Reader, Split};
 use super::repair::{Progress, RepairNotes, Repairs};
+use super::rounds::Rounds;
 use super::scan::Bound;
 use super::second_reading::SecondReading;
 use super::truncation::Truncations;
@@ -53,6 +57,8 @@ struct Checkpoint<'a> {
     notes: Option<&'a EventNotes>,
     #[serde(flatten)]
     repairs: Option<RepairNotes>,
+    #[serde(flatten)]
+    cut: CutNotes,
 }
 
 /// Offsets on their way to the consumer group.
@@ -64,7 +70,8 @@ struct GroupCommit {
 
 /// The source of a `kafka` or `upsert-kafka` table.
 pub(crate) struct KafkaSource {
-    partitions: Vec<Partition>,
+    pub(super) table: Rc<SecondReading>,
+    pub(super) partitions: Vec<Partition>,
     events: Receiver<Event>,
     consumed: UnboundedSender<(TopicPartition, usize)>,
     /// One for each thread.
@@ -84,11 +91,16 @@ pub(crate) struct KafkaSource {
     old_rows: Option<OldRowCheck>,
     change_events: Option<ChangeEvents>,
     truncations: Truncations,
-    repairs: Option<Repairs>,
+    pub(super) repairs: Option<Repairs>,
+    pub(super) opening: Option<Opening>,
+    pub(super) current_rows: Option<CurrentRows>,
+    /// Whether the records are committed change events, as those of our database sources are.
+    pub(super) may_have_stamps: bool,
+    pub(super) rounds: Option<Rounds>,
     /// The partition that was read last. It also emits the changes of a repair.
     last_read: usize,
     is_bounded: bool,
-    holds_at: Option<PartitionOffsets>,
+    pub(super) holds_at: Option<PartitionOffsets>,
     /// The offset of each row of the last read.
     row_offsets: Vec<i64>,
 }
@@ -170,8 +182,20 @@ impl KafkaSource {
             .group
             .clone()
             .unwrap_or_else(|| client_id(&context.job));
+        let mut partitions = Vec::from_iter(splits.into_iter().map(Partition::new));
+        for partition in &mut partitions {
+            partition.notes = checkpoints.get(&partition.split.name)?.unwrap_or_default();
+        }
         Ok(Self {
-            partitions: splits.into_iter().map(Partition::new).collect(),
+            table: Rc::clone(&table),
+            partitions,
+            opening: Some(Opening {
+                is_new,
+                wants_current_rows: false,
+            }),
+            current_rows: None,
+            may_have_stamps: change_events.is_some() && scan.read_committed,
+            rounds: None,
             events,
             consumed,
             decoders: (0..context.threads)
@@ -206,11 +230,39 @@ impl KafkaSource {
         })
     }
 
-    fn hold(&self, split: &Split) -> i64 {
+    pub(super) fn hold(&self, split: &Split) -> i64 {
         hold(self.holds_at.as_ref(), split)
     }
 
-    fn advance_repairs(&mut self) -> Result<()> {
+    /// Returns the offset at which a partition waits for a replay or, within its next `batches`, for
+    /// the next round.
+    fn limit(&self, partition: usize, batches: usize) -> i64 {
+        let own = &self.partitions[partition];
+        self.active_rounds()
+            .map_or_else(|| self.hold(&own.split), |it| it.limit(own, batches))
+    }
+
+    /// Whether a comparison or a search takes the place of reads.
+    fn is_reading_again(&self) -> bool {
+        self.repairs.as_ref().is_some_and(Repairs::is_active)
+            || self
+                .current_rows
+                .as_ref()
+                .is_some_and(CurrentRows::is_searching)
+    }
+
+    /// Follows the progress of the partitions.
+    fn advance(&mut self) -> Result<()> {
+        if let Some(opening) = self.opening.take() {
+            self.begin_backfill(&opening)?;
+        }
+        if self.current_rows.is_some() && !self.any(|it| it.notes.backfill_until.is_some()) {
+            self.current_rows = None;
+        }
+        if let Some(rounds) = &mut self.rounds {
+            rounds.peek_if_due(&self.partitions)?;
+        }
+
         let progress = self.partitions.iter().map(|it| {
             let offset = it.split.position.offset;
             Progress {
@@ -233,7 +285,7 @@ impl KafkaSource {
         intake: &mut dyn Intake,
     ) -> Result<()> {
         self.row_offsets.clear();
-        let hold = self.hold(&self.partitions[index].split);
+        let hold = self.limit(index, self.turn_rows + 1);
         let own = &mut self.partitions[index];
         // The read may end early again, and threads would decode the same records each time.
         let is_resumed = own.is_resumed();
@@ -243,8 +295,10 @@ impl KafkaSource {
             // If the task has ended, the next refresh says why.
             let _ = self.consumed.send((partition.clone(), bytes));
         }
-        let are_insertions =
-            self.old_rows.is_none() && self.change_events.is_none() && self.repairs.is_none();
+        let are_insertions = self.old_rows.is_none()
+            && self.change_events.is_none()
+            && self.repairs.is_none()
+            && self.current_rows.is_none();
         let records = batches.iter().map(|it| it.header().record_count as usize);
         let unread = if are_insertions
             && !is_resumed
@@ -262,6 +316,7 @@ impl KafkaSource {
             self.emit_chunks(index, (&batches, wanted), recalls_until.is_some(), intake)?
         };
         self.partitions[index].end_read(unread);
+        self.partitions[index].update_notes();
         Ok(())
     }
 
@@ -337,7 +392,13 @@ impl KafkaSource {
             {
                 match records.next() {
                     Some(Ok(record)) if wanted.contains(&record.offset.value()) => {
-                        entries.push((record, batch.header()))
+                        if self
+                            .current_rows
+                            .as_ref()
+                            .is_none_or(|it| it.keeps(index, &record))
+                        {
+                            entries.push((record, batch.header()));
+                        }
                     }
                     Some(Ok(_)) => {}
                     Some(Err(cause)) => return Err(corrupt(batch, cause).into()),
@@ -353,6 +414,9 @@ impl KafkaSource {
             }
             if let Some(events) = &mut self.change_events {
                 events.complete(&partition, &entries, &mut decoded)?;
+            }
+            if let Some(current) = &self.current_rows {
+                current.drop_old_rows(index, &mut decoded);
             }
             for offset in std::mem::take(&mut decoded.truncations) {
                 let at = entries.partition_point(|(record, _)| record.offset.value() < offset);
@@ -516,11 +580,16 @@ impl Source for KafkaSource {
                         .extend(splits.into_iter().map(Partition::new));
                 }
                 Ok(Event::Fetched(index, fetched, leader_epochs, has_holes)) => {
-                    self.partitions[index].add(fetched, leader_epochs, has_holes);
+                    self.partitions[index].add(
+                        fetched,
+                        leader_epochs,
+                        has_holes,
+                        self.may_have_stamps,
+                    );
                 }
                 Ok(Event::Failed(error)) => return Err(error),
                 Err(TryRecvError::Empty) => {
-                    return self.advance_repairs().map(|()| self.partitions.len());
+                    return self.advance().map(|()| self.partitions.len());
                 }
                 Err(TryRecvError::Disconnected) => {
                     return Err("internal error: the fetch task ended".to_owned().into());
@@ -537,11 +606,11 @@ impl Source for KafkaSource {
         let Partition {
             split, end_offset, ..
         } = &self.partitions[partition];
-        let is_repairing = self.repairs.as_ref().is_some_and(Repairs::is_active);
+        let is_reading_again = self.is_reading_again();
         match split.position.offset {
-            _ if is_repairing && partition == self.last_read => Availability::Ready,
+            _ if is_reading_again && partition == self.last_read => Availability::Ready,
             offset if offset >= split.stop_offset => Availability::Finished,
-            offset if is_repairing || offset >= self.hold(split) => match end_offset {
+            offset if is_reading_again || offset >= self.limit(partition, 1) => match end_offset {
                 Some(end) if offset >= *end => Availability::CaughtUp,
                 _ => Availability::Held,
             },
@@ -557,17 +626,57 @@ impl Source for KafkaSource {
 
     fn read_into(&mut self, index: usize, intake: &mut dyn Intake) -> Result<()> {
         self.last_read = index;
+        if let Some(current) = self.current_rows.as_mut().filter(|it| it.is_searching()) {
+            return current.step();
+        }
         if let Some(repairs) = &mut self.repairs {
-            let own = &self.partitions[index];
             if repairs.is_active() {
                 self.row_offsets.clear();
                 let offsets = self.partitions.iter().map(|it| it.split.position.offset);
                 return intake.push(repairs.step(index, offsets)?);
-            } else if own.is_before_holes() {
-                repairs.on_hole(&own.split.partition, own.split.position.offset)?;
+            }
+            let own = &mut self.partitions[index];
+            let current_until = self.current_rows.as_ref().map_or(0, |it| it.end(index));
+            if own.is_before_holes()
+                && repairs.on_hole(
+                    &own.split.partition,
+                    own.split.position.offset,
+                    current_until,
+                )?
+            {
+                own.notes.compacted_until = own.end_offset;
             }
         }
         self.emit_rows(index, None, intake)
+    }
+
+    fn transactional(&mut self) -> Option<&mut dyn Transactional> {
+        if self.may_have_stamps {
+            Some(self)
+        } else {
+            None
+        }
+    }
+
+    fn start_from_current_rows(&mut self) {
+        if let Some(opening) = &mut self.opening {
+            opening.wants_current_rows = true;
+        }
+    }
+
+    fn cut(&self) -> Cut {
+        self.current_cut()
+    }
+
+    fn incomplete(&self) -> Option<&'static str> {
+        self.unfinished_work()
+    }
+
+    fn suspected_losses(&self) -> Vec<String> {
+        self.repairs
+            .iter()
+            .flat_map(|it| it.suspected_losses.clone())
+            .collect()
     }
 
     fn due_repair(&self) -> Option<RepairStep> {
@@ -625,14 +734,21 @@ impl Source for KafkaSource {
             let Partition {
                 split,
                 checkpointed,
+                notes,
                 ..
             } = partition;
             let offset = split.position.offset;
             let standing = self.repairs.as_ref().map(|it| it.standing(index));
-            let current = (offset, split.position.leader_epochs.last(), standing);
+            let current = (
+                offset,
+                split.position.leader_epochs.last(),
+                standing,
+                *notes,
+            );
             if checkpointed.replace(current) != Some(current) || renews {
                 let checkpoint = Checkpoint {
                     position: &split.position,
+                    cut: *notes,
                     repairs: self.repairs.as_ref().map(|it| it.notes(index)),
                     notes: self
                         .change_events

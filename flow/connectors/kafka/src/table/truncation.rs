@@ -15,7 +15,7 @@ use super::layout::Layout;
 use super::rows::for_each_batch;
 use super::scan::Bound;
 use super::second_reading::SecondReading;
-use crate::client::has_all_records;
+use crate::reconcile::{Removals, has_all_records};
 
 pub(super) const EXPIRED: &str = "the topic no longer has all the rows to delete";
 
@@ -156,8 +156,14 @@ impl Truncations {
             .flatten()
             .unwrap_or(0)
             .max(start);
+        // Without a key, the old row of a compacted change would cancel an equal row of another.
+        let mut is_complete = next == start;
+        if self.table.lacks_key() {
+            let mut removals = Removals::open(&self.table.client, vec![partition.clone()]).await;
+            is_complete &= !removals.look_up(partition).await?.since(start).is_rewritten;
+        }
         // An earlier `TRUNCATE` removes either error.
-        let mut net = match next == start {
+        let mut net = match is_complete {
             true => Ok(NetRows::default()),
             false => Err(EXPIRED),
         };

@@ -174,7 +174,7 @@ fn an_expired_tombstone_is_a_gap_without_stored_keys_or_beside_retention() {
     for _ in 0..2 {
         changes
             .copy("plain", "", "")
-            .fails_with("have had time to expire; empty the destination");
+            .fails_with("may keep deleted rows. Empty the destination");
     }
     changes.copies_again("1 3");
 

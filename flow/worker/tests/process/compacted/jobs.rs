@@ -176,7 +176,7 @@ fn a_truncate_that_compaction_has_dropped_stops_a_job_and_a_sink() {
         .fails_with("one of them had no key");
     changes
         .copy("plain", "", "")
-        .fails_with("an unread record without a key");
+        .fails_with("one of them had no key");
     changes.switch_topic();
     changes.put(0, 2, 2);
     changes
@@ -263,33 +263,58 @@ fn an_update_with_an_older_timestamp_in_an_added_partition_is_not_reverted() {
 }
 
 #[test]
-fn a_table_without_a_key_stops_at_compacted_changes_until_it_has_one() {
+fn a_table_without_a_key_starts_from_compacted_changes_but_stops_once_it_has_missed_some() {
     let changes = Changes::new(true, 1);
-    changes.put(0, 1, 1);
-    changes.put(0, 2, 2);
+    let update = |k: i64, old: i64, new| {
+        let mut change = event("t", "u", k, new);
+        change["before"] = serde_json::json!({"k": k, "v": old});
+        changes.send(0, &key(k), Some(change));
+    };
+    (1..=3).for_each(|k| changes.put(0, k, k));
+    update(2, 2, 20);
     changes.delete(0, 1);
-    changes.compact(0, 0, "before");
+    changes.compact(0, 0, r#""op":"d""#);
+    changes.set("min.compaction.lag.ms=9000000000000");
+    update(2, 20, 21);
     changes
         .start(QUERIES[0], BOUNDED, " --name first")
         .succeeds();
-    let (workspace, rows) = (&changes.rig.workspace, [(2, 2)]);
+
+    let workspace = &changes.rig.workspace;
     let keyed = std::fs::read_to_string(workspace.path("sums.sql")).unwrap();
-    for (name, options) in [("declared", ""), ("accepted", ACCEPTS)] {
-        let keyless = keyed
-            .replace("k INT PRIMARY KEY NOT ENFORCED", "k INT")
-            .replace("sums", name);
-        let run = |script: &str| {
-            workspace.write(&format!("{name}.sql"), script);
-            changes.rig.flow(&format!("run {name}.sql"))
-        };
-        run(&keyless).fails_with("Declare the PRIMARY KEY, or set 'scan.on-gap'");
-        run(&match options {
-            "" => keyed.replace("sums", name),
-            _ => keyless.replace(BOUNDED, &[BOUNDED, options].concat()),
-        })
-        .succeeds();
-        assert_eq!(changes.rows(name), rows.into());
+    let keyless = keyed.replace("k INT PRIMARY KEY NOT ENFORCED", "k INT");
+    let run = |name: &str, script: &str| {
+        workspace.write(&format!("{name}.sql"), script.replace("sums", name));
+        changes.rig.flow(&format!("run {name}.sql"))
+    };
+    for name in ["declared", "accepted"] {
+        run(name, &keyless).succeeds();
+        assert_eq!(changes.rows(name), [(2, 21), (3, 3)].into());
     }
+    update(2, 21, 22);
+    for name in ["declared", "accepted"] {
+        run(name, &keyless).succeeds();
+        assert_eq!(changes.rows(name), [(2, 22), (3, 3)].into());
+    }
+
+    changes.delete(0, 3);
+    changes.set("min.compaction.lag.ms=0");
+    changes.compact(0, 0, r#""op":"d""#);
+    let accepting = keyless.replace(BOUNDED, &[BOUNDED, ACCEPTS].concat());
+    for (name, script, rows) in [
+        ("declared", &keyed, &[(2, 22)][..]),
+        ("accepted", &accepting, &[(2, 22), (3, 3)]),
+    ] {
+        run(name, &keyless).fails_with("Declare the PRIMARY KEY, or set 'scan.on-gap'");
+        run(name, script).succeeds();
+        assert_eq!(Vec::from_iter(changes.rows(name)), rows);
+    }
+
+    let _job = run("accepted", &accepting.replace(BOUNDED, ""));
+    wait_until("the status shows the loss after a restart", || {
+        let mut status = changes.rig.flow("describe accepted");
+        status.exit_code() == Some(0) && status.stdout().contains("may keep deleted rows")
+    });
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Consumers of a topic of changes that is compacted, gets partitions, or has a `TRUNCATE`.
 
+#[cfg(all(feature = "query", feature = "iceberg"))]
+mod agreement;
 mod copies;
 mod jobs;
 mod queries;

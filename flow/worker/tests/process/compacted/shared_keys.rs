@@ -6,6 +6,7 @@ use super::jobs::QUERIES;
 use super::{Changes, event, key};
 use crate::broker::{BOUNDED, text};
 use crate::connectors::postgres::Postgres;
+use crate::connectors::rig::logs;
 use crate::harness::wait_until;
 
 const ONLY_T: &str = ", 'value.debezium-json.table.include' = 'public.t'";
@@ -35,6 +36,13 @@ fn a_change_that_another_table_has_replaced_stops_a_job_and_a_sink() {
             .fails_with(SHARED);
         changes.copy(sink, "", "").fails_with(SHARED);
     }
+    #[cfg(all(feature = "query", feature = "iceberg"))]
+    for _ in 0..2 {
+        changes
+            .start_iceberg(", source-table: public.t")
+            .fails_with(SHARED);
+    }
+
     changes.switch_topic();
     changes.put(0, 1, 777);
     changes
@@ -78,4 +86,43 @@ fn our_source_marks_shared_keys_so_that_a_table_without_any_record_left_is_notic
         let keys = broker.read("t", |it| text(it.key));
         keys.iter().any(|it| it == r#"{"__truncated":"public.t"}"#)
     });
+}
+
+#[test]
+fn a_table_that_has_joined_the_topic_after_its_compaction_stops_no_consumer() {
+    let changes = Changes::new(true, 1);
+    let (rig, broker) = (&changes.rig, &changes.rig.broker);
+    let server = Postgres::start(
+        "CREATE TABLE t (k int PRIMARY KEY, v int); CREATE TABLE u (LIKE t INCLUDING ALL); INSERT INTO t VALUES (1, 777)",
+    );
+    let section = format!(
+        "postgres: {{url: '{}', tables: [t, u]}}",
+        server.url("postgres")
+    );
+    rig.file("source", ["postgres-source", "t"], "", &section);
+    let _source = rig.run("source");
+    rig.values("t", 1);
+    let has = |text| broker.values("t").iter().any(|it| it.contains(text));
+    changes.set("cleanup.policy=compact --set segment.ms=100 --set min.cleanable.dirty.ratio=0");
+    wait_until("the first row is compacted", || {
+        server.sql("UPDATE t SET v = 2; UPDATE t SET v = 1");
+        !has(r#""v":777"#)
+    });
+    changes.set("cleanup.policy=delete");
+    server.sql("INSERT INTO u VALUES (1, 5)");
+    wait_until("the second table is captured", || has(r#""v":5"#));
+
+    changes.give_with(ONLY_T, &QUERIES[..1], &[(1, 1)]);
+    changes.copies(&[(1, 1)]);
+    assert_eq!(changes.sqlite("plain", "SELECT * FROM u"), "1|5");
+    changes.set("cleanup.policy=compact --set min.compaction.lag.ms=9000000000000");
+    logs(&mut changes.copy("keyed", "", ""), "the sink's keys agree");
+    #[cfg(all(feature = "query", feature = "iceberg"))]
+    {
+        logs(
+            &mut changes.start_iceberg(", source-table: public.t"),
+            "the table's keys agree",
+        );
+        assert_eq!(changes.iceberg_rows(), [(1, 1)].into());
+    }
 }

@@ -98,6 +98,10 @@ fn a_partition_that_is_emptied_by_the_transaction_that_created_it_is_followed() 
             "CREATE TABLE t{n} PARTITION OF t FOR VALUES FROM ({n}0) TO ({n}9); INSERT INTO t VALUES ({n}0), ({n}1); {end}"
         ));
         logs(&mut source, &format!("warning: table public.t {cause}"));
+        // The copy can agree already, and the snapshot would then include the next case.
+        wait_until("the table has been read again", || {
+            source.stderr().matches("has read the rows").count() >= n
+        });
         copying.agree_on(ALL);
     }
 }

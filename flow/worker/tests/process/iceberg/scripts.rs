@@ -53,7 +53,7 @@ impl Scripts {
 
     /// Runs statements without a cluster, and returns the printed rows in sorted order.
     #[track_caller]
-    pub(super) fn rows(&self, statements: &str) -> Vec<String> {
+    pub(crate) fn rows(&self, statements: &str) -> Vec<String> {
         let output = self.flow("run", statements).succeeds();
         let rows = output
             .lines()

@@ -185,12 +185,17 @@ impl Database for MySql<'_> {
         }
 
         let (mut events, mut wait) = (Events::default(), Events::WAIT);
+        // Under a steady load, no other stretch might end between two transactions.
+        let ends_with_transaction = !decoder.is_between_transactions();
         loop {
             events.notices.append(&mut decoder.catalog.notices);
             let is_reached = |mark: &mut Place| {
                 decoder.is_between_transactions() && !decoder.position.place.is_before(mark)
             };
-            if self.mark.take_if(is_reached).is_some() || events.is_complete() {
+            if self.mark.take_if(is_reached).is_some()
+                || events.is_complete()
+                || (ends_with_transaction && decoder.is_between_transactions())
+            {
                 break;
             }
             let next = self.stream.next(std::mem::take(&mut wait)).await;
@@ -230,6 +235,10 @@ impl Database for MySql<'_> {
 
     fn is_before_mark(&self) -> bool {
         self.mark.is_some()
+    }
+
+    fn is_in_transaction(&self) -> bool {
+        !self.decoder.is_between_transactions()
     }
 
     async fn is_visible(&mut self) -> Result<bool> {

@@ -77,6 +77,11 @@ impl<'a> Decoder<'a> {
         self.transaction.is_none()
     }
 
+    /// Whether the next change comes with a new description of its table.
+    pub(super) fn has_announced(&self) -> bool {
+        !self.announced.is_empty()
+    }
+
     /// With `typed`, that gets the changes, and there are no records.
     pub(super) async fn on_event(
         &mut self,

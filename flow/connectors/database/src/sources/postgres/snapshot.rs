@@ -28,7 +28,7 @@ const IS_UNCHANGED: &str = "SELECT (to_regclass($2) = $1::oid) IS TRUE
         WHERE coalesce(pg_relation_filenode(relation), 0) <> file)";
 
 /// Sends what is unread, in partial chunks, so that an interruption leaves nothing in the topic.
-/// The stream must be committed up to exactly the snapshot's LSN.
+/// The stream must have been sent up to exactly the snapshot's LSN.
 pub(super) async fn send(
     session: &Session<'_>,
     monitor: &mut Monitor<'_>,

@@ -50,7 +50,11 @@ fn only_differences_are_sent(stage: &Stage, [columns, types]: [&str; 2]) {
                 .map(|it| [text(Some(it.key)), text(it.value)]),
         )
     });
-    assert_eq!(headers[0], [["thalweg.types", types]]);
+    let commit = &*headers[0].last().unwrap()[1];
+    assert_eq!(
+        headers[0],
+        [["thalweg.types", types], ["thalweg.commit", commit]]
+    );
 
     source.stops();
     stage.write_source("tables: [t]");

@@ -137,18 +137,26 @@ fn a_compacted_deletion_stops_the_sinks_that_cannot_use_its_tombstone() {
     sink_file(&rig, catalog(&rig), ["backfill", "in"], "", other_key);
     rig.spawn("backfill")
         .fails_with("the records' key does not identify the rows");
-    rig.spawn("chosen")
-        .fails_with("at offset 2: with `source-table`");
+    repairs(&mut rig.spawn("chosen"));
     sink_file(&rig, catalog(&rig), ["single", "in"], "", CHOSEN);
-    rig.spawn("single").fails_with("just remove that option");
-    sink_file(&rig, catalog(&rig), ["single", "in"], "", PLAIN);
-    rig.drain("single", end);
-    assert_eq!(ids(&rig, "single"), ["2"]);
+    logs(&mut rig.spawn("single"), "the table's keys agree");
+    for name in ["chosen", "single"] {
+        assert_eq!(ids(&rig, name), ["2"]);
+    }
+
+    change(&rig, "u", 2, "unread");
+    let [key, value] = envelope("c", 2, "of another table");
+    send(
+        &rig,
+        "in",
+        key.as_bytes(),
+        Some(value.replace(r#""t""#, r#""u""#).as_bytes()),
+    );
+    compact(&rig, end);
+    rig.spawn("chosen").fails_with("its tables share keys");
     rig.broker
         .admin("topic alter in --set cleanup.policy=delete --set retention.ms=-1");
-    rig.spawn("chosen")
-        .fails_with("at offset 2: with `source-table`");
-
+    rig.spawn("chosen").fails_with("its tables share keys");
     sink_file(
         &rig,
         catalog(&rig),
@@ -156,7 +164,8 @@ fn a_compacted_deletion_stops_the_sinks_that_cannot_use_its_tombstone() {
         ", on-gap: continue",
         CHOSEN,
     );
-    rig.drain("chosen", end);
+    logs(&mut rig.spawn("chosen"), "warning: compaction has removed");
+    assert_eq!(ids(&rig, "chosen"), ["2"]);
     starts_over(&rig, "chosen", 2);
     starts_over(&rig, "other", 2);
 }
@@ -489,7 +498,7 @@ fn a_table_without_a_key_needs_every_record_that_follows_its_backfill() {
     change(&rig, "u", 1, "last");
     let end = compact(&rig, 2);
     rig.spawn("t")
-        .fails_with("at offset 2: the topic is compacted, and a table without a key needs every");
+        .fails_with("at offset 2, and a table without a key needs every");
 
     sink_file(&rig, catalog(&rig), ["backfill", "in"], "", appends);
     rig.drain("backfill", end);

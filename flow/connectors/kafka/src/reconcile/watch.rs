@@ -4,10 +4,12 @@
 //! had other settings meanwhile, and the consumer's lag only says how likely that is.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use flow_state::clock;
 use thalweg_client::{Client, ClientError, TopicPartition};
 
+use super::Evidence;
 use super::removals::{Answer, Removals};
 
 /// A consumer that was suspended seems caught up until its next response. So a time counts only if
@@ -35,6 +37,28 @@ pub enum Hole {
     Overdue,
     /// A record without a key is gone, such as Debezium's `TRUNCATE`.
     Keyless,
+}
+
+impl Hole {
+    /// Returns the evidence that the consumer has a row whose deletion is gone.
+    pub fn evidence(self) -> Evidence {
+        match self {
+            Self::Filtered | Self::Replaced | Self::Earlier => Evidence::None,
+            Self::Unobserved => Evidence::Suspected,
+            Self::Overdue | Self::Keyless => Evidence::Proven,
+        }
+    }
+}
+
+/// Whether compaction has passed over records of a topic, or may have.
+pub(crate) async fn may_be_compacted(
+    client: &Arc<Client>,
+    topic: &str,
+) -> Result<bool, ClientError> {
+    Ok(match Removals::is_rewritten(client, topic).await? {
+        Some(is_rewritten) => is_rewritten,
+        None => CleanupPolicy::read(client, topic).await?.is_compacted == Some(true),
+    })
 }
 
 /// The settings of a topic, or of its source if it is a view.
@@ -95,7 +119,8 @@ pub struct ExpiryWatch {
     current_at_ms: Option<i64>,
     unconfirmed_ms: i64,
     policies: BTreeMap<String, CleanupPolicy>,
-    pub(crate) removals: Removals,
+    /// The lookups of what the brokers know.
+    pub removals: Removals,
     /// Until the consumer has first caught up, the offsets up to which the partitions were compacted
     /// at its first start. No tombstone before them had a row left.
     pub floors: BTreeMap<TopicPartition, i64>,

@@ -11,6 +11,9 @@ use thalweg_client::{Client, ClientError, TopicPartition, murmur2};
 /// The hashes of keys in the default partitioners of common clients, with the Java client's first.
 const HASHES: [fn(&[u8]) -> u64; 4] = [java, librdkafka, sarama, fluvio];
 
+/// A key fits a hash by chance at most every second time, except in the first partition.
+const CONFIRMING_RECORDS: u64 = 32;
+
 fn java(key: &[u8]) -> u64 {
     (murmur2(key) & 0x7fff_ffff).into()
 }
@@ -51,6 +54,8 @@ pub async fn has_all_records(
 /// What the records so far show about the partitioning of their keys.
 pub struct Placement {
     partitions: u64,
+    /// The number of records outside the first partition.
+    spread_records: u64,
     /// For each of [`HASHES`], whether it puts every record so far where that is.
     fits: [bool; HASHES.len()],
     /// For each, whether it could have put them there while partitions were being added.
@@ -62,6 +67,7 @@ impl Placement {
     pub fn new(partitions: usize) -> Self {
         Self {
             partitions: partitions as u64,
+            spread_records: 0,
             fits: [true; HASHES.len()],
             fits_growth: [true; HASHES.len()],
         }
@@ -73,6 +79,7 @@ impl Placement {
             self.fits.fill(false);
             return;
         };
+        self.spread_records += u64::from(partition > 0);
         for (at, hash) in HASHES.iter().enumerate() {
             if self.fits[at] || self.fits_growth[at] {
                 let hash = hash(key);
@@ -94,7 +101,7 @@ impl Placement {
     fn is_certain(&self, key: &[u8], test: impl Fn(u64) -> bool) -> bool {
         let candidates = if self.fits_growth[0] { 1 } else { HASHES.len() };
         let mut hashes = (0..candidates).filter(|at| self.fits_growth[*at]);
-        self.fits_growth.contains(&true) && hashes.all(|at| test(HASHES[at](key)))
+        self.is_known() && hashes.all(|at| test(HASHES[at](key)))
     }
 
     /// Whether the topic's producer would put the key into another partition today.
@@ -108,6 +115,16 @@ impl Placement {
         self.is_certain(key, |hash| {
             self.counts(hash, earlier).next_back() < self.counts(hash, later).next()
         })
+    }
+
+    /// Whether one of the known partitioners could have placed all records.
+    pub(crate) fn is_known(&self) -> bool {
+        self.fits_growth.contains(&true)
+    }
+
+    /// Whether the partitioner is the Java client's, or too many records fit another to do so by chance.
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.fits_growth[0] || self.spread_records >= CONFIRMING_RECORDS
     }
 
     /// Whether the records are where the Java client leaves them when partitions are added.

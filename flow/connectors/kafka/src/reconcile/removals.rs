@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use thalweg_client::{Client, ClientError, Retry, TopicPartition};
 
+use super::Evidence;
+
 /// A partition without a leader delays the start of its consumer by at most this.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -24,6 +26,15 @@ pub struct Removed {
 }
 
 impl Removed {
+    /// Returns the evidence of an expired tombstone, for a consumer whose lag is not known.
+    pub(super) fn evidence(self) -> Evidence {
+        if self.is_replaced() {
+            Evidence::None
+        } else {
+            Evidence::proven_if(self.has_tombstone)
+        }
+    }
+
     /// Whether a later record of the same key stands in for each removed one.
     pub fn is_replaced(self) -> bool {
         self.is_certain && !self.has_tombstone && !self.has_keyless
@@ -39,6 +50,15 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// Returns the offset from which compaction has certainly passed over no record.
+    pub(crate) fn compacted_until(self) -> i64 {
+        if self.is_of_same_leader {
+            self.ends[0].max(self.ends[1])
+        } else {
+            i64::MAX
+        }
+    }
+
     /// What the partition has lost from this offset on.
     pub fn since(self, offset: i64) -> Removed {
         let [is_rewritten, is_unknown, has_tombstone, has_keyless] =

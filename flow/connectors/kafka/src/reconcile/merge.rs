@@ -15,7 +15,7 @@ use flow_connector_api::{Record, Result};
 use thalweg_client::{Client, OffsetAt};
 use tokio::time::Instant;
 
-use super::{Offsets, Polled, TopicReader, list_offsets};
+use crate::client::{Offsets, Polled, TopicReader, list_offsets};
 
 /// Consecutive records of one response.
 pub struct Run {

@@ -14,10 +14,6 @@ pub struct TruncationOrder {
 }
 
 impl TruncationOrder {
-    /// Describes a change that does not [fit](Self::fits).
-    pub const UNORDERED: &str =
-        "the timestamps do not tell whether a TRUNCATE came before a change in another partition";
-
     /// Whether a change follows all those that it must follow.
     pub fn fits(&self, partition: i32, time: i64, is_truncation: bool) -> bool {
         let follows = |(other, earlier): (i32, i64)| partition == other || time > earlier;

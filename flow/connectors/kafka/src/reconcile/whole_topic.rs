@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use flow_connector_api::Result;
 use flow_connector_api::source::Positions;
-use thalweg_client::{Client, OffsetAt};
+use thalweg_client::{Client, OffsetAt, TopicPartition};
 
-use super::{Offsets, Partitions, Polled, ReaderOptions, Start, Survey, TopicReader, list_offsets};
+use super::{CleanupPolicy, Consumer, Evidence, Removals, Survey, Verdict};
+use crate::client::{Offsets, Partitions, Polled, ReaderOptions, Start, TopicReader, list_offsets};
 
 const FETCH_BYTES: i32 = 1 << 20;
 
@@ -40,9 +41,20 @@ impl WholeTopic {
         Ok(Self {
             reader,
             unread,
-            survey: Survey::new(ends.len(), &ends, has_json_values)?,
+            survey: Survey::new(topic, ends.len(), &ends, has_json_values),
             holes: BTreeSet::new(),
         })
+    }
+
+    /// Makes the survey look for tables that share keys.
+    pub async fn include_tables(&mut self, client: &Arc<Client>) -> Result<()> {
+        self.survey.include_tables(client, &self.unread).await
+    }
+
+    /// Reads the rest only for the survey.
+    pub async fn finish(&mut self) -> Result<()> {
+        while self.read().await?.is_some() {}
+        Ok(())
     }
 
     /// Returns the next records, or `None` after the last. A record that is compacted meanwhile has
@@ -67,4 +79,36 @@ impl WholeTopic {
         }
         Ok(Some(responses))
     }
+}
+
+/// Judges for a query whether the newest record of each key in a topic is its current row.
+pub async fn judge_current_rows(client: &Arc<Client>, topic: &str) -> Result<Verdict> {
+    let mut whole = WholeTopic::open(client, topic, true).await?;
+    let mut removals = Removals::of_topic(client, topic, &whole.unread).await;
+    whole.finish().await?;
+
+    // The holes of a view are its filter's, unless its source is compacted.
+    let policy = CleanupPolicy::read(client, topic).await?;
+    let is_filtered = policy.source.is_some() && policy.is_compacted == Some(false);
+    let (mut lossy, mut evidence) = (BTreeSet::new(), Evidence::None);
+    for &index in whole.holes.iter().filter(|_| !is_filtered) {
+        let found = removals
+            .look_up(&TopicPartition::new(topic, index))
+            .await?
+            .since(0)
+            .evidence();
+        lossy.extend((found > Evidence::None).then_some(index));
+        evidence = evidence.max(found);
+    }
+
+    let subject = format!("topic '{topic}'");
+    Ok(
+        match (whole.survey.obstacle(&lossy)?, whole.survey.unordered) {
+            (Some(obstacle), _) => Consumer::Query.judge(&subject, evidence, &obstacle, false),
+            (None, Some(obstacle)) => {
+                Consumer::Query.judge(&subject, Evidence::Proven, &obstacle, false)
+            }
+            (None, None) => Verdict::Continue,
+        },
+    )
 }

@@ -24,7 +24,7 @@ fn is_binary(key: &[u8]) -> bool {
 
 /// What the records so far show about the encoding of their keys.
 #[derive(Default)]
-pub(super) struct KeySchemas {
+pub(crate) struct KeySchemas {
     has_json_values: bool,
     first: Option<Vec<u8>>,
     has_other: bool,
@@ -32,20 +32,20 @@ pub(super) struct KeySchemas {
 }
 
 impl KeySchemas {
-    pub(super) fn new(has_json_values: bool) -> Self {
+    pub(crate) fn new(has_json_values: bool) -> Self {
         Self {
             has_json_values,
             ..Self::default()
         }
     }
 
-    pub(super) fn note(&mut self, key: &[u8]) {
+    pub(crate) fn note(&mut self, key: &[u8]) {
         self.has_binary_keys |= is_binary(key);
         let schema = schema_of(key, self.has_json_values);
         self.has_other |= self.first.get_or_insert_with(|| schema.to_vec()) != schema;
     }
 
-    pub(super) fn are_several(&self) -> bool {
+    pub(crate) fn are_several(&self) -> bool {
         self.has_other && !self.has_binary_keys
     }
 }

@@ -1,0 +1,45 @@
+//! The header that names the commit in which a database source has written a record.
+//!
+//! Each commit is one Kafka transaction, and has whole transactions of the database. A batch belongs
+//! to one Kafka transaction, so a reader looks only at its first record. Every record has the header,
+//! because compaction can leave any of them.
+
+use serde::{Deserialize, Serialize};
+use thalweg_model::batch::StoredBatch;
+
+const HEADER: &[u8] = b"thalweg.commit";
+
+/// One commit of one database source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CommitStamp {
+    /// A hash of the connector's name.
+    pub source: u64,
+    /// A number that is greater than those of the connector's earlier commits.
+    pub number: u64,
+}
+
+impl CommitStamp {
+    /// The most that the header adds to the size of a record: two numbers, a dash and two lengths.
+    pub const BYTES_MAX: usize = HEADER.len() + 2 * 16 + 1 + 10;
+
+    /// Returns the name and the value of the header.
+    pub fn header(self) -> (Vec<u8>, Option<Vec<u8>>) {
+        let value = format!("{:x}-{:x}", self.source, self.number);
+        (HEADER.to_vec(), Some(value.into_bytes()))
+    }
+
+    /// Returns the stamp of a batch. A corrupt batch has none, and fails when it is decoded.
+    pub(crate) fn of(batch: &StoredBatch) -> Option<Self> {
+        if !batch.header().attributes.is_transactional() {
+            return None;
+        }
+        let unpacked = batch.unpack().ok()?;
+        let mut headers = unpacked.records().next()?.ok()?.headers;
+        let value = headers.find(|it| it.key == HEADER)?.value?;
+        let (source, number) = str::from_utf8(value).ok()?.split_once('-')?;
+        Some(Self {
+            source: u64::from_str_radix(source, 16).ok()?,
+            number: u64::from_str_radix(number, 16).ok()?,
+        })
+    }
+}

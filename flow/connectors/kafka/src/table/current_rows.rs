@@ -1,0 +1,217 @@
+//! Lets a backfill read a table's current rows instead of their history.
+//!
+//! A first reading finds the last record of each key, and decodes nothing. The job then reads as
+//! usual and leaves out the others, as if the topic had just been compacted. Its checkpoints are
+//! therefore ordinary offsets, and a restart repeats the first reading from there.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+
+use flow_format::Outcome;
+use flow_model::Kind;
+use flow_state::Result;
+use thalweg_client::{Fetcher, TopicPartition};
+use thalweg_model::batch::Record;
+
+use super::change_events::UNUSABLE_TOMBSTONE;
+use super::decoder::Decoded;
+use super::second_reading::SecondReading;
+use crate::reconcile::{KeySigns, LatestRecords, SharedKeys, Version};
+
+/// A set of offsets that takes about one bit for each.
+#[derive(Default)]
+struct OffsetSet(BTreeMap<i64, [u64; 16]>);
+
+impl OffsetSet {
+    fn place(offset: i64) -> (i64, usize, u64) {
+        (
+            offset >> 10,
+            (offset >> 6) as usize % 16,
+            1 << (offset % 64),
+        )
+    }
+
+    fn insert(&mut self, offset: i64) {
+        let (page, word, bit) = Self::place(offset);
+        self.0.entry(page).or_default()[word] |= bit;
+    }
+
+    fn contains(&self, offset: i64) -> bool {
+        let (page, word, bit) = Self::place(offset);
+        self.0.get(&page).is_some_and(|it| it[word] & bit != 0)
+    }
+}
+
+/// The first reading.
+struct Search {
+    fetcher: Fetcher,
+    /// The number of each partition that is still being read.
+    unread: BTreeMap<TopicPartition, usize>,
+    latest: LatestRecords,
+    signs: KeySigns,
+    tables: SharedKeys,
+    /// Whether a record has no key, or is a `TRUNCATE`.
+    has_other_records: bool,
+}
+
+/// The records of a backfill that no later one supersedes.
+pub(super) struct CurrentRows {
+    table: Rc<SecondReading>,
+    search: Option<Box<Search>>,
+    /// For each partition, the offset up to which records are left out, and those that are not.
+    kept: Vec<(i64, OffsetSet)>,
+}
+
+impl CurrentRows {
+    /// Starts to search these offsets of all partitions of a topic.
+    pub(super) fn search(
+        table: Rc<SecondReading>,
+        extents: &[(TopicPartition, Range<i64>)],
+    ) -> Self {
+        let ends = extents
+            .iter()
+            .map(|(at, it)| (at.partition, it.end))
+            .collect();
+        let mut search = Search {
+            fetcher: table.fetcher(),
+            unread: BTreeMap::new(),
+            latest: LatestRecords::default(),
+            signs: KeySigns::new(extents.len(), &ends, false),
+            tables: SharedKeys::default(),
+            has_other_records: false,
+        };
+        for (index, (partition, offsets)) in extents.iter().enumerate() {
+            if !offsets.is_empty() {
+                search.fetcher.seek(partition.clone(), offsets.start);
+                search.unread.insert(partition.clone(), index);
+            }
+        }
+        Self {
+            table,
+            search: Some(Box::new(search)),
+            kept: extents
+                .iter()
+                .map(|it| (it.1.end, OffsetSet::default()))
+                .collect(),
+        }
+    }
+
+    pub(super) fn is_searching(&self) -> bool {
+        self.search.is_some()
+    }
+
+    /// Returns the offset up to which the records of a partition are its current rows.
+    pub(super) fn end(&self, partition: usize) -> i64 {
+        self.kept.get(partition).map_or(0, |it| it.0)
+    }
+
+    /// Takes a short step of the search.
+    pub(super) fn step(&mut self) -> Result<()> {
+        let Some(search) = &mut self.search else {
+            return Ok(());
+        };
+        let lacks_key = self.table.lacks_key();
+        if search.tables.are_found()
+            || (lacks_key && (search.has_other_records || search.signs.are_doubtful()))
+        {
+            // The last record of a key is not its row, so the job reads the history.
+            (self.search, self.kept) = (None, Vec::new());
+        } else if !search.unread.is_empty() {
+            for mut fetched in self.table.poll(&mut search.fetcher)? {
+                let Some(&index) = search.unread.get(&fetched.partition) else {
+                    continue;
+                };
+                let end = self.kept[index].0.min(fetched.end_offset);
+                fetched.next_offset = fetched.next_offset.min(end);
+                if fetched.next_offset == end {
+                    self.kept[index].0 = end;
+                    search.fetcher.set_paused(&fetched.partition, true);
+                    search.unread.remove(&fetched.partition);
+                }
+                super::rows::for_each_batch(&fetched, |entries| {
+                    let mut records = entries.iter().map(|it| &it.0);
+                    records.try_for_each(|it| {
+                        search.note(&self.table, (index, &fetched.partition), it)
+                    })
+                })?;
+            }
+        } else if let Some(keys) = search.latest.next_keys()? {
+            for version in keys.iter().flat_map(|it| &it.versions) {
+                if version.is_row || !lacks_key {
+                    self.kept[version.partition].1.insert(version.offset);
+                }
+            }
+        } else {
+            self.search = None;
+        }
+        Ok(())
+    }
+
+    /// Whether the job has to read a record.
+    pub(super) fn keeps(&self, partition: usize, record: &Record<'_>) -> bool {
+        let (offset, kept) = (record.offset.value(), self.kept.get(partition));
+        record.key.is_none()
+            || kept.is_none_or(|(end, kept)| offset >= *end || kept.contains(offset))
+    }
+
+    /// Removes the old rows from the kept changes, since the job has never had them. The deletions
+    /// of a table with a key stay, because the row may have been in another partition.
+    pub(super) fn drop_old_rows(&self, partition: usize, decoded: &mut Decoded) {
+        let (end, lacks_key) = (self.end(partition), self.table.lacks_key());
+        if self.table.layout.is_upsert {
+            return;
+        }
+
+        let rows = std::mem::take(&mut decoded.rows).into_iter();
+        let rows = rows.zip(std::mem::take(&mut decoded.offsets));
+        let current = rows.filter_map(|(mut row, offset)| {
+            match row.kind {
+                _ if offset >= end => {}
+                Kind::Insert | Kind::UpdateAfter => row.kind = Kind::Insert,
+                Kind::Delete if !lacks_key => {}
+                Kind::Delete | Kind::UpdateBefore => return None,
+            }
+            Some((row, offset))
+        });
+        (decoded.rows, decoded.offsets) = current.unzip();
+        // The tombstone of a former key has no row left to delete.
+        decoded.tolerated.retain(|(offset, outcome)| {
+            *offset >= end
+                || !matches!(outcome, Outcome::Skipped(it) if it.cause == UNUSABLE_TOMBSTONE)
+        });
+    }
+}
+
+impl Search {
+    fn note(
+        &mut self,
+        table: &SecondReading,
+        (index, partition): (usize, &TopicPartition),
+        record: &Record<'_>,
+    ) -> Result<()> {
+        self.has_other_records |= record
+            .key
+            .is_none_or(|it| it.starts_with(br#"{"__truncated":"#));
+        let Some(key) = record.key else {
+            return Ok(());
+        };
+        if table.lacks_key() {
+            self.signs.note(partition.partition, key);
+        }
+        if !table.layout.is_upsert {
+            self.tables.note(
+                [record.key, record.value],
+                record.headers.map(|it| it.key),
+                true,
+            );
+        }
+        let version = Version {
+            partition: index,
+            offset: record.offset.value(),
+            is_row: record.value.is_some(),
+            ..Version::default()
+        };
+        self.latest.add_version(key, &version)
+    }
+}

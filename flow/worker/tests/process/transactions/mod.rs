@@ -1,0 +1,9 @@
+//! A job commits whole transactions of a database source, and a view equals its query.
+
+mod commits;
+#[cfg(feature = "query")]
+mod history;
+#[cfg(feature = "query")]
+mod reader;
+#[cfg(feature = "query")]
+mod views;
