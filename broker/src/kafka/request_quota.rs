@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::call::{Call, Client, Outcome, Reply};
 use super::{KafkaApi, throttle_field};
 use crate::net::piece::Piece;
+use crate::records::write::Order;
 use crate::security::QuotaType;
 
 /// Whether the request counts towards a quota. Authentication does not.
@@ -42,10 +43,11 @@ pub(super) fn metered(call: Call, handle: fn(Call) -> Reply) -> Reply {
     };
     match meter.measure(|| handle(call)) {
         Reply::Now(outcome) => Reply::Now(meter.finish(outcome)),
-        Reply::Later(future) => Reply::later(meter.measure_future(future)),
-        Reply::Ordering(order, future) => {
-            Reply::Ordering(order, Box::pin(meter.measure_future(future)))
-        }
+        Reply::Later(future) => Reply::later(meter.measure_future(future, None)),
+        Reply::Ordering(order, future) => Reply::Ordering(
+            order.clone(),
+            Box::pin(meter.measure_future(future, Some(order))),
+        ),
     }
 }
 
@@ -67,8 +69,10 @@ impl Meter {
     async fn measure_future(
         mut self,
         mut future: Pin<Box<dyn Future<Output = Outcome>>>,
+        order: Option<Order>,
     ) -> Outcome {
         let outcome = poll_fn(|context| self.measure(|| future.as_mut().poll(context))).await;
+        self.spent += order.map_or(Duration::ZERO, |it| it.validation_time());
         self.finish(outcome)
     }
 

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use thalweg_metadata::config::RecordValidation;
@@ -14,6 +15,7 @@ use thalweg_model::ErrorCode;
 use thalweg_model::batch::{BatchHeader, BatchSummary, RawBatch};
 use thalweg_wire::produce::TopicRef;
 use tokio::task::spawn_blocking;
+use tokio::time::Instant;
 
 use super::rejection::Rejection;
 use super::validate::{self, Accepted};
@@ -139,14 +141,18 @@ pub(super) fn extract(writer: &Writer, request: &mut WriteRequest) -> Vec<Deferr
 async fn apply_rules(
     writer: &Writer,
     deferred: &mut [DeferredBatch],
-) -> Vec<Result<Accepted, Rejection>> {
+) -> (Vec<Result<Accepted, Rejection>>, Duration) {
     let checks = deferred.iter_mut().map(|batch| {
         let (records, summary) = (batch.records.take(), batch.summary.take());
         let (rules, request) = (batch.route.rules.clone(), batch.request);
         move || validate::batch(records, summary.as_ref(), &rules, request)
     });
     let checks: Vec<_> = checks.collect();
-    let job = move || checks.into_iter().map(|check| check()).collect();
+    let job = move || {
+        let start = Instant::now();
+        let results = checks.into_iter().map(|check| check()).collect();
+        (results, start.elapsed())
+    };
 
     let _limit = match deferred.iter().map(|batch| batch.effort).max() {
         None | Some(Effort::Small) => return job(),
@@ -156,16 +162,19 @@ async fn apply_rules(
     spawn_blocking(job).await.unwrap_or_else(|error| {
         tracing::error!(%error, "the validation of a batch failed unexpectedly");
         let failed = |_| Err(Rejection::code(ErrorCode::InvalidRecord));
-        deferred.iter().map(failed).collect()
+        (deferred.iter().map(failed).collect(), Duration::ZERO)
     })
 }
 
-/// Validates the batches.
-pub(super) async fn validate_all(writer: &Writer, mut deferred: Vec<DeferredBatch>) -> Validated {
+/// Validates the batches. Also returns the time that the work took, without any waiting.
+pub(super) async fn validate_all(
+    writer: &Writer,
+    mut deferred: Vec<DeferredBatch>,
+) -> (Validated, Duration) {
     let mut validated = Validated::new();
     // Once the registry is found unavailable, the request's other batches do not wait for it again.
     let mut outage: Option<Option<String>> = None;
-    let results = apply_rules(writer, &mut deferred).await;
+    let (results, spent) = apply_rules(writer, &mut deferred).await;
     for (batch, mut result) in deferred.into_iter().zip(results) {
         let (topic, index) = batch.partition;
         if batch.route.rules.has_schemas()
@@ -191,5 +200,5 @@ pub(super) async fn validate_all(writer: &Writer, mut deferred: Vec<DeferredBatc
         }
         validated.insert(batch.indexes, result);
     }
-    validated
+    (validated, spent)
 }

@@ -24,6 +24,7 @@ mod validate;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::time::Duration;
 
 use thalweg_log::GroupId;
 use thalweg_model::batch::ProducerStamp;
@@ -107,11 +108,22 @@ pub(crate) enum Submitted {
 /// Whether the order of a deferred request is fixed. [`Partitions::capacity_available`] signals the
 /// change.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Order(Rc<Cell<bool>>);
+pub(crate) struct Order(Rc<OrderState>);
+
+#[derive(Debug, Default)]
+struct OrderState {
+    is_fixed: Cell<bool>,
+    validation_time: Cell<Duration>,
+}
 
 impl Order {
     pub(crate) fn is_fixed(&self) -> bool {
-        self.0.get()
+        self.0.is_fixed.get()
+    }
+
+    /// The time that the request's deferred validation took, which counts towards its quota.
+    pub(crate) fn validation_time(&self) -> Duration {
+        self.0.validation_time.get()
     }
 }
 
@@ -159,9 +171,10 @@ impl Writer {
     pub(crate) fn write(self: &Rc<Self>, mut request: WriteRequest) -> Submitted {
         let deferred = deferred_validation::extract(self, &mut request);
         if !deferred.is_empty() {
-            let writer = Rc::clone(self);
-            return self.defer(async move {
-                let validated = deferred_validation::validate_all(&writer, deferred).await;
+            let (writer, order) = (Rc::clone(self), Order::default());
+            return self.defer(order.clone(), async move {
+                let (validated, spent) = deferred_validation::validate_all(&writer, deferred).await;
+                order.0.validation_time.set(spent);
                 Plan::new(&writer, request, validated)
             });
         }
@@ -169,7 +182,7 @@ impl Writer {
         let arrived = request.arrived;
         let plan = Plan::new(self, request, Validated::new());
         if plan.pending_txn.is_some() || !plan.has_room(self) {
-            return self.defer(async { plan });
+            return self.defer(Order::default(), async { plan });
         }
 
         let has_batches = !plan.batches.is_empty();
@@ -184,9 +197,12 @@ impl Writer {
     }
 
     /// Continues in a task of its own, because a connection polls only its oldest response.
-    fn defer(self: &Rc<Self>, plan: impl Future<Output = Plan> + 'static) -> Submitted {
+    fn defer(
+        self: &Rc<Self>,
+        order: Order,
+        plan: impl Future<Output = Plan> + 'static,
+    ) -> Submitted {
         let (sender, ordered) = oneshot::channel();
-        let order = Order::default();
         let (writer, fixed) = (Rc::clone(self), order.clone());
         spawn_local(async move {
             let mut plan = plan.await;
@@ -197,7 +213,7 @@ impl Writer {
                 writer.transform_queues.await_drain().await;
             }
             let _disconnected = sender.send(plan.submit(&writer));
-            fixed.0.set(true);
+            fixed.0.is_fixed.set(true);
             writer.partitions.notify_capacity();
         });
         Submitted::Deferred(order, ordered)
