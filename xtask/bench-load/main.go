@@ -37,6 +37,7 @@ type load struct {
 	connections int
 	groups      int
 	sharers     int
+	percent     int
 	isTailed    bool
 	secure      string
 	certificate string
@@ -74,6 +75,7 @@ var commands = map[string]command{
 	"stream":   {"write prebuilt batches on many connections, and read them in groups or afterwards", stream},
 	"catch-up": {"read the topic once while more is written", catchUp},
 	"resume":   {"stop a group, write a backlog, and read it from the committed offsets", resume},
+	"noisy":    {"measure a quiet producer and consumer beside the load that is named after the flags", noisy},
 	"mirrored": {"wait until the topic has so many records, and read the new ones", mirrored},
 }
 
@@ -113,6 +115,7 @@ func run(args []string) error {
 	flags.IntVar(&l.connections, "connections", 0, "connections that write prebuilt batches")
 	flags.IntVar(&l.groups, "groups", 0, "consumer groups that read a stream")
 	flags.IntVar(&l.sharers, "sharers", 0, "members of a share group that reads a stream")
+	flags.IntVar(&l.percent, "percent", 100, "size of a noisy load")
 	flags.BoolVar(&l.isTailed, "tail", false, "one consumer reads all partitions in lockstep")
 	flags.StringVar(&l.secure, "secure", "", "address of a single broker's SASL_SSL listener, which then carries the records")
 	flags.StringVar(&l.certificate, "certificate", "", "PEM file with that listener's certificate")

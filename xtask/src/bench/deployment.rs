@@ -262,7 +262,16 @@ impl Drop for Deployment {
 }
 
 /// Scrapes one metric, from the address that the node has logged.
-fn counter(home: &Path, name: &str) -> Result<f64> {
+pub(super) fn counter(home: &Path, name: &str) -> Result<f64> {
+    let page = metrics_page(home)?;
+    let value = page.lines().find_map(|line| line.strip_prefix(name));
+    Ok(value
+        .with_context(|| format!("no metric {name}"))?
+        .trim()
+        .parse()?)
+}
+
+pub(super) fn metrics_page(home: &Path) -> Result<String> {
     let log = fs::read_to_string(home.join("server.log"))?;
     let address = Banner::parse(&log).and_then(|banner| banner.metrics);
     let address = address.context("the node has logged no metrics listener")?;
@@ -272,11 +281,7 @@ fn counter(home: &Path, name: &str) -> Result<f64> {
     stream.write_all(request.as_bytes())?;
     let mut page = String::new();
     stream.read_to_string(&mut page)?;
-    let value = page.lines().find_map(|line| line.strip_prefix(name));
-    Ok(value
-        .with_context(|| format!("no metric {name}"))?
-        .trim()
-        .parse()?)
+    Ok(page)
 }
 
 /// Writes a P-256 key and its certificate into one PEM file.

@@ -87,6 +87,9 @@ metrics! {
     LatencyP99: Main, "latency p99, ms";
     LatencyP999: Main, "latency p99.9, ms";
     LatencyMax: Main, "highest latency, ms";
+    Elections: Condition, "elections";
+    StallCpuMs: Condition, "longest step of a shard thread, CPU-ms";
+    LoadSeconds: Condition, "duration of the load, s";
     QuietLatencyP99: Main, "latency p99 undisturbed, ms";
     LatencyP99ByQuiet: Detail, "latency p99 disturbed / undisturbed";
     UsualLatencyP99: Main, "latency p99 without moves, ms";

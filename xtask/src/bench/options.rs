@@ -109,7 +109,7 @@ pub(super) struct Options {
     pub(super) starts: Option<u32>,
 
     /// The size of each load, in percent of its usual one.
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..), help_heading = "Suite short")]
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..), help_heading = "Suites short and noisy")]
     pub(super) percent: u32,
 
     /// Partitions, each with three replicas.

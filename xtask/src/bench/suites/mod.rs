@@ -8,6 +8,7 @@ mod disk;
 mod link;
 pub(super) mod node;
 mod node_loads;
+mod noisy;
 mod replicated;
 mod scale;
 mod short;
@@ -20,7 +21,7 @@ use anyhow::Result;
 use super::session::Session;
 
 /// In the order of the report.
-pub(super) const SUITES: [&Suite; 12] = [
+pub(super) const SUITES: [&Suite; 13] = [
     &replicated::SUITE,
     &workloads::SUITE,
     &disk::SUITE,
@@ -28,6 +29,7 @@ pub(super) const SUITES: [&Suite; 12] = [
     &cluster::SUITE,
     &balancing::SUITE,
     &scale::SUITE,
+    &noisy::SUITE,
     &link::SUITE,
     &threads::SUITE,
     &builds::SUITE,
