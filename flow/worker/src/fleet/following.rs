@@ -22,8 +22,10 @@ use super::proposal::Proposal;
 use super::registry::{Deployment, Registry};
 
 /// How often a view without an error looks at the definitions of its inputs.
-const INTERVAL: Duration = Duration::from_secs(5);
-/// A view with an error is checked after this pause, which doubles while the error lasts.
+const INTERVAL: Duration = Duration::from_secs(2);
+/// How often it samples the captured tables that have no stored definitions.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
+/// After an error or a new definition, a view is checked again after this pause, which doubles.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
@@ -44,6 +46,8 @@ pub(super) struct Following {
     /// The view's error, and the number of records that it has left out.
     trouble: watch::Sender<(Option<String>, u64)>,
     obstacle: watch::Receiver<Option<String>>,
+    /// Whether this revision differs from the previous one only in its inputs.
+    has_new_inputs: bool,
     _task: JoinSet<()>,
 }
 
@@ -55,6 +59,11 @@ impl Following {
         let now = (error, status.sources.iter().map(|it| it.dead_letters).sum());
         self.trouble
             .send_if_modified(|it| std::mem::replace(it, now).0 != it.0);
+    }
+
+    /// Whether the version that runs was planned for other inputs.
+    pub(super) fn is_outdated(&self, is_upgrading: bool) -> bool {
+        self.obstacle.borrow().is_some() || (is_upgrading && self.has_new_inputs)
     }
 
     /// Says why the view cannot follow a change of its inputs.
@@ -95,13 +104,17 @@ impl Follower {
         Following {
             trouble,
             obstacle,
+            has_new_inputs: deployment.previous.as_ref().is_some_and(|it| {
+                it.text == deployment.script.text
+                    && it.bundle.tables != deployment.script.bundle.tables
+            }),
             _task: task,
         }
     }
 
     async fn definitions(&self, topics: &[String]) -> Vec<Option<String>> {
         let (entries, read_at) = &mut *self.entries.lock().await;
-        if read_at.is_none_or(|at| at.elapsed() > INTERVAL / 2) {
+        if read_at.is_none_or(|at| at.elapsed() > INTERVAL) {
             if let Ok(current) = self.client.table_entries(None).await {
                 *entries = current;
             }
@@ -124,7 +137,15 @@ struct View {
 
 impl View {
     async fn follow(self: Arc<Self>, mut troubles: watch::Receiver<(Option<String>, u64)>) {
-        let (mut checked, mut pause, mut retry_at) = (None, PAUSE_MIN, None::<Instant>);
+        let (mut checked, mut pause, mut retry_at) =
+            (None::<(_, _, _)>, PAUSE_MIN, None::<Instant>);
+        let is_captured = |topic: &String| {
+            self.job
+                .definitions()
+                .contains_key(&format!("read {}/{topic}", flow_sql::TYPED_SCHEMA))
+        };
+        // A definition can be stored before the records that have its key.
+        let mut awaits_records = false;
         loop {
             let wait = retry_at.map_or(INTERVAL, |at| {
                 at.saturating_duration_since(clock::now()).min(INTERVAL)
@@ -132,8 +153,14 @@ impl View {
             let _ = timeout(wait, troubles.changed()).await;
             let definitions = self.follower.definitions(&self.inputs).await;
             let (error, set_aside) = troubles.borrow_and_update().clone();
+            let lacks_definition = self
+                .inputs
+                .iter()
+                .zip(&definitions)
+                .any(|it| is_captured(it.0) && it.1.is_none());
             let now = Some((definitions, error.clone(), set_aside));
             if now != checked {
+                awaits_records = checked.is_some() && self.inputs.iter().any(is_captured);
                 (checked, pause) = (now, PAUSE_MIN);
             } else if retry_at.is_none_or(|at| at > clock::now()) {
                 continue;
@@ -142,7 +169,8 @@ impl View {
             let result = self
                 .check(error.clone().or((set_aside > 0).then(String::new)))
                 .await;
-            let is_settled = result.is_ok() && error.is_none();
+            let is_settled =
+                result.is_ok() && error.is_none() && !(awaits_records && pause < PAUSE_MAX);
             match result {
                 Ok(()) => drop(self.obstacles.send_replace(None)),
                 Err(Error::Failed(cause)) => {
@@ -155,7 +183,10 @@ impl View {
                 }
                 Err(_) => {}
             }
-            retry_at = (!is_settled).then(|| clock::now() + pause);
+            let next = (!is_settled)
+                .then_some(pause)
+                .or(lacks_definition.then_some(SAMPLE_INTERVAL));
+            retry_at = next.map(|it| clock::now() + it);
             pause = (pause * 2).min(PAUSE_MAX);
             sleep(PAUSE_MIN).await;
         }
@@ -193,13 +224,14 @@ impl View {
         ) = (&*self.follower, &self.deployment);
         let (name, cluster) = (&self.job.name, &catalog.cluster);
         let unknown = |error: Error| Error::Interrupted(error.to_string());
+        // In this order, a new topic is never taken with the definition of the old one.
+        let stored = changelog::read_manifest(client, name)
+            .await
+            .map_err(unknown)?;
+        let is_replaced = has_replaced_input(client, name).await.map_err(unknown)?;
         let changed = deployed
             .script
             .with_current_inputs(&self.job, catalog, error)
-            .map_err(unknown)?;
-        let is_replaced = has_replaced_input(client, name).await.map_err(unknown)?;
-        let stored = changelog::read_manifest(client, name)
-            .await
             .map_err(unknown)?;
         let will_start_over = deployed.starts_over
             && stored

@@ -454,7 +454,7 @@ impl Task {
         running.set_outdated(
             self.following
                 .as_ref()
-                .is_some_and(|it| it.obstacle().is_some()),
+                .is_some_and(|it| it.is_outdated(running.upgrade().is_some())),
         );
         let has_ended = running.has_ended();
         // The status of the previous version must not pass for that of the new one.

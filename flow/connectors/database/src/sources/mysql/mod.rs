@@ -141,6 +141,7 @@ impl MySql {
 
         let topic = Topic {
             connector: &context.name,
+            staged: None.into(),
             has_several_tables: tables.len() > 1 && !self.topic_per_table,
             publisher,
         };

@@ -1,7 +1,11 @@
 //! Connects the reader of chunks and changes to the topics of a `mysql-source`.
 
+use std::cell::Cell;
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use flow_connector_api::source::Chunk;
+use flow_connector_api::source_host::CapturedTable;
 use flow_connector_api::{Record, Result};
 
 use super::envelope;
@@ -13,6 +17,8 @@ pub(super) struct Topic<'a> {
     pub(super) connector: &'a str,
     pub(super) has_several_tables: bool,
     pub(super) publisher: Publisher<'a>,
+    /// The definition that the staged rows have.
+    pub(super) staged: Cell<Option<Arc<CapturedTable>>>,
 }
 
 impl Topic<'_> {
@@ -87,10 +93,14 @@ impl Mirror for Topic<'_> {
     }
 
     fn begin(&self) -> Result<()> {
+        self.staged.set(None);
         self.publisher.begin()
     }
 
     fn stage(&self, changes: Vec<Change>) -> Result<()> {
+        if let Some(row) = changes.iter().rev().find_map(|it| it.after.as_ref()) {
+            self.staged.set(row.definition.clone());
+        }
         let mut records = envelope::records(self.connector, &changes).into_iter();
         records.try_for_each(|(record, parents)| self.publisher.stage(&record, parents))
     }
@@ -100,6 +110,15 @@ impl Mirror for Topic<'_> {
     }
 
     async fn finish(&self, table: &Names, is_baseline: bool) -> Result<()> {
+        if let Some(definition) = self.staged.take() {
+            self.publisher
+                .describe(
+                    table,
+                    Arc::unwrap_or_clone(definition),
+                    !self.has_several_tables,
+                )
+                .await?;
+        }
         self.publisher
             .finish(&self.truncation(table, true), is_baseline)
             .await
