@@ -28,13 +28,13 @@ transforms:
 const SOURCE: &str = "meta: {name: source, type: postgres-source, topic: changes}
 postgres: {url: '{url}', tables: [orders]}";
 
-struct Postgres {
-    url: String,
-    process: Process,
+pub(crate) struct Postgres {
+    pub(crate) url: String,
+    pub(crate) process: Process,
 }
 
 impl Postgres {
-    fn start(broker: &Broker) -> Result<Self> {
+    pub(crate) fn start(broker: &Broker) -> Result<Self> {
         let port = thalweg_testkit::free_port()?;
         let mut script = Command::new(concat!(
             env!("CARGO_MANIFEST_DIR"),
@@ -52,7 +52,7 @@ impl Postgres {
         Ok(server)
     }
 
-    fn sql(&self, sql: &str) -> Result<String> {
+    pub(crate) fn sql(&self, sql: &str) -> Result<String> {
         let output = Command::new("psql")
             .args(["-XqAt", "-d", &self.url, "-c", sql])
             .output()?;

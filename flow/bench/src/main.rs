@@ -5,6 +5,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "a benchmark reads the clock")]
 
+mod backfills;
 mod broker;
 mod changes;
 mod connectors;
@@ -82,6 +83,8 @@ enum Measurement {
     Functions,
     /// CPU time of the PostgreSQL sink and of CDC.
     Connectors,
+    /// CPU time and memory of the backfills of views, beside the same queries.
+    Backfills,
 }
 
 /// Measures thalweg-flow, and prints figures as JSON. Exits with 1 if a job fails or gives a wrong
@@ -103,6 +106,9 @@ struct Arguments {
     /// The number of keys of the measurements `keys`, `standby` and `savepoint`.
     #[arg(long, default_value_t = 20_000_000, value_parser = clap::value_parser!(u64).range(1_000..=1_000_000_000))]
     keys: u64,
+    /// The rows of the largest tables of the measurement `backfills`.
+    #[arg(long, value_delimiter = ',', default_value = "100000,1000000", value_parser = clap::value_parser!(u64).range(3_000..=100_000_000))]
+    rows: Vec<u64>,
     /// The limit of the measurement `beyond-memory`, in MiB.
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u64).range(16..=1024))]
     memory: u64,
@@ -142,6 +148,7 @@ fn run(arguments: &Arguments) -> Result {
             Measurement::Simplified => {
                 nexmark::compare(&broker, Suite::Simplified, arguments.events(), arguments)?
             }
+            Measurement::Backfills => backfills::measure(&broker, &arguments.rows)?,
             Measurement::Start => operation::first_result(&broker)?,
             Measurement::Latency => latency::measure(broker, arguments)?,
             Measurement::MysqlCdc => mysql_cdc::measure(&broker, arguments.events() / 4)?,

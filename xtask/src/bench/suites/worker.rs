@@ -31,7 +31,7 @@ const OLDER_WORKER: &str = "older thalweg-flow";
 const FLINK: &str = "Flink";
 const FLINK_ON_ROCKSDB: &str = "Flink on RocksDB";
 
-const SCENARIOS: [Entry; 21] = [
+const SCENARIOS: [Entry; 22] = [
     Entry::new(
         "nexmark",
         "The 23 queries of the standard Nexmark that Flink runs",
@@ -61,6 +61,11 @@ const SCENARIOS: [Entry; 21] = [
          with a limit that holds it all. Every third record has a new key. The others have an \
          earlier one, either evenly or skewed as in Zipf's law. The small keys take ten times the \
          limit in the cache, and far less when stored",
+    ),
+    Entry::new(
+        "backfills",
+        "New views over captured tables with `--memory 256MB`, beside the same statements as \
+         queries: a share, a rank, a scalar subquery and the 22 shapes of TPC-H",
     ),
     Entry::new(
         "threads",
@@ -199,6 +204,7 @@ fn measure(
         "nexmark" => vec![FLINK, FLINK_ON_ROCKSDB, WORKER],
         "simplified" => vec![FLINK, WORKER],
         "beyond-memory" => vec!["in memory", "beyond memory"],
+        "backfills" => vec!["query", "view"],
         "threads" => vec!["1 thread", "2 threads"],
         "memory" => vec!["1 thread", "4 threads"],
         _ => vec![WORKER],
@@ -261,7 +267,7 @@ fn empty_outcome(session: &Session<'_>, name: &str) -> Outcome {
     conditions.push(format!("rounds: {}", rounds(session)));
     match name {
         "keys" | "standby" | "savepoint" => conditions.push(format!("keys: {}", options.keys)),
-        "start" | "takeover" => {}
+        "start" | "takeover" | "backfills" => {}
         "beyond-memory" => conditions.push(format!("`--memory`: {} MiB", options.memory)),
         _ => conditions.push(format!("events: {}", events(session, name))),
     }
