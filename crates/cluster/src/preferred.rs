@@ -25,10 +25,10 @@ impl Preferred {
         delay: Duration,
     ) -> Vec<TopicPartition> {
         let eligible = led_by_non_preferred(shard, image);
-        self.0
-            .retain(|group, _| eligible.iter().any(|(_, known)| known == group));
+        let before = std::mem::take(&mut self.0);
         let due = eligible.into_iter().filter(|&(_, group)| {
-            let since = *self.0.entry(group).or_insert(now);
+            let since = before.get(&group).copied().unwrap_or(now);
+            self.0.insert(group, since);
             since.after(delay) <= now
         });
         due.map(|(partition, _)| partition).collect()
