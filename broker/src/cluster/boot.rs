@@ -116,6 +116,7 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
         spawn_local(super::quarantine::quarantine_loop(Rc::clone(cluster)));
         spawn_local(watch_quorum_loop(Rc::clone(cluster)));
         spawn_local(announce_resignations_loop(Rc::clone(cluster)));
+        spawn_local(super::cut_links::relay_loop(Rc::clone(cluster)));
         spawn_local(log_offline_loop(Rc::clone(cluster)));
         spawn_local(broadcast_clock_loop(Rc::clone(cluster)));
     }

@@ -8,6 +8,7 @@ mod commands;
 mod controller_address;
 mod controller_requests;
 mod corruption;
+mod cut_links;
 mod damage;
 mod discovery;
 mod give_up;
@@ -43,6 +44,7 @@ mod shutdown;
 mod snapshots;
 mod sole_voter;
 mod unclean_election;
+mod unreachable;
 mod usage;
 mod voters;
 mod waiting;
@@ -102,6 +104,7 @@ pub(crate) struct Cluster {
     peer_ids: RefCell<BTreeSet<BrokerId>>,
     /// The announced partition leaders.
     leaders: RefCell<Leaders>,
+    relayed: RefCell<cut_links::Relayed>,
     /// Local replicas that are no longer assigned to this node.
     obsolete: RefCell<Obsolete>,
     hooks: OnceCell<Weak<dyn Hooks>>,
@@ -118,6 +121,8 @@ pub(crate) struct Cluster {
     stepped_down: RefCell<BTreeMap<TopicPartition, LeaderAndIsr>>,
     /// Whether this node discarded its replica of the metadata log at this start.
     has_rejoined: Cell<bool>,
+    /// Whether a readiness check has found all replicas of this node in sync.
+    has_caught_up: Cell<bool>,
     guard_state: rollback_guard::GuardState,
     waiting: waiting::WaitingState,
     outage: ways_out::Outage,
@@ -151,6 +156,7 @@ impl Cluster {
             command_lock: Arc::default(),
             peer_ids: RefCell::default(),
             leaders: RefCell::default(),
+            relayed: RefCell::default(),
             obsolete: RefCell::default(),
             hooks: OnceCell::new(),
             image_changed: Notify::new(),
@@ -159,6 +165,7 @@ impl Cluster {
             majority_time: RefCell::default(),
             last_step_down: Cell::default(),
             stepped_down: RefCell::default(),
+            has_caught_up: Cell::default(),
             has_rejoined: Cell::default(),
             guard_state: rollback_guard::GuardState::default(),
             waiting: waiting::WaitingState::default(),
@@ -176,6 +183,7 @@ impl Cluster {
         peer_nodes::listen(&cluster);
         controller_address::listen(&cluster);
         corruption::listen(&cluster);
+        cut_links::listen(&cluster);
         give_up::listen(&cluster);
         lending::listen(&cluster);
         node_ids::listen(&cluster);

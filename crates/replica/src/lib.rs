@@ -39,6 +39,7 @@ mod mirror;
 mod pacing;
 mod partition;
 mod peers;
+mod producer_limit;
 mod progress;
 mod quarantine;
 mod quiesce;
@@ -82,6 +83,8 @@ pub use message::{FilePart, FileRequest, PeerMessage, Rest};
 pub use message_codec::PeerMessageError;
 pub use mirror::{MirrorError, MirrorPhase, MirrorStatus, Mirrored};
 pub use partition::PartitionSpec;
+#[doc(hidden)]
+pub use producer_limit::ProducerTotals;
 pub use progress::Progress;
 #[doc(hidden)]
 pub use quarantine::Conflicts;

@@ -28,6 +28,7 @@ use crate::many_partitions::BufferLimits;
 use crate::membership::ChangeLease;
 use crate::pacing::Pacing;
 use crate::partition::{PartitionSpec, Replica, Role, Unwritten};
+use crate::producer_limit::ProducerLimit;
 use crate::replicas::Replicas;
 use crate::rollback::Holds;
 use crate::schedule::RaftSchedule;
@@ -81,6 +82,7 @@ pub struct Shard<D: Disk> {
     /// When the derived files that could not be rebuilt are tried again.
     pub(crate) rebuild_retry_at: Tick,
     pub(crate) health: DiskHealth,
+    pub(crate) producer_limit: ProducerLimit,
     pub(crate) catch_up_limiter: CatchUpLimiter,
     pub(crate) throttle: ReassignmentThrottle<D>,
     /// The most recent time passed to the shard.
@@ -130,6 +132,7 @@ impl<D: Disk> Shard<D> {
             corrupt: BTreeSet::new(),
             rebuild_retry_at: Tick(0),
             health: DiskHealth::default(),
+            producer_limit: ProducerLimit::default(),
             catch_up_limiter: CatchUpLimiter::default(),
             throttle: ReassignmentThrottle::default(),
             latest: Now {

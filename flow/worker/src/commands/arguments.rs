@@ -41,6 +41,9 @@ pub(super) struct ScriptFile {
     pub(super) name: Option<String>,
     #[arg(skip)]
     pub(super) takeover: TakeoverFlags,
+    /// The savepoint from which the job starts.
+    #[arg(skip)]
+    pub(super) restored: Option<String>,
     /// How its Java and PyFlink functions are loaded to find their types.
     #[arg(skip = local_policy())]
     pub(super) policy: Policy,
@@ -87,7 +90,13 @@ impl ScriptFile {
                 false => LiveCatalog::new(cluster, None),
             })
         };
-        let job = script.resolve(self.name.as_deref(), purpose, Some(&inspection), catalog)?;
+        let job = script.resolve_from(
+            self.restored.as_deref(),
+            self.name.as_deref(),
+            purpose,
+            Some(&inspection),
+            catalog,
+        )?;
         Ok((script, job))
     }
 
@@ -161,7 +170,7 @@ pub(super) struct Resources {
         long,
         value_name = "SIZE",
         env = "THALWEG_FLOW_MEMORY",
-        default_value = "512MB"
+        default_value = crate::container::JOB_MEMORY.as_str()
     )]
     memory: MemoryBudget,
     /// Threads for each job [default: 'parallelism.default', or else 1].
@@ -196,6 +205,7 @@ impl Resources {
     }
 
     pub(super) fn environment(&self, cluster: ClusterConfig, policy: Policy) -> Environment {
+        crate::container::check_budget(self.memory.operator());
         // No job's name has an `@`, so pools can share a state directory.
         let state_directory = match names::pool() {
             pool if pool.is_default() => self.state_dir.clone(),
@@ -291,7 +301,7 @@ impl Connection {
         let file = self.command_config.as_deref().map(client_properties::read);
         let mut properties = file.transpose()?.unwrap_or_default();
         properties.extend(self.properties.iter().cloned());
-        let mut files = client_properties::resolve(&mut properties)?;
+        let mut files = thalweg_client::providers::resolve(&mut properties)?;
         files.extend(self.command_config.clone());
         Ok((properties, files))
     }

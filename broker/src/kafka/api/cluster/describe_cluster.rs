@@ -54,7 +54,7 @@ fn serve(request: &DescribeClusterRequest, caller: &Caller) -> DescribeClusterRe
         (Role::Controller, cluster.controller_for_clients())
     };
     let image = caller.kafka.cluster.image();
-    let is_shown = |id| request.include_fenced_brokers || caller.kafka.cluster.is_live(id);
+    let is_shown = |id| request.include_fenced_brokers || caller.kafka.cluster.is_available(id);
     let brokers = image
         .nodes()
         .filter(|node| image.quorum().role(node.id) != other_role && is_shown(node.id));
@@ -67,7 +67,7 @@ fn serve(request: &DescribeClusterRequest, caller: &Caller) -> DescribeClusterRe
             host,
             port,
             rack: broker.rack.as_deref().map(Str::from),
-            is_fenced: !caller.kafka.cluster.is_live(broker.id),
+            is_fenced: !caller.kafka.cluster.is_available(broker.id),
         })
     });
 

@@ -195,7 +195,7 @@ fn build_response(
             || partitions.any(|partition| partition.leader_id == id.0)
     };
     let live = image.brokers().filter(|node| {
-        !reaches_majority || caller.kafka.cluster.is_live(node.id) && is_listed(node.id)
+        !reaches_majority || caller.kafka.cluster.is_available(node.id) && is_listed(node.id)
     });
 
     MetadataResponse {

@@ -9,6 +9,7 @@ mod unclean;
 mod write_caching;
 
 use node::{Cluster, now, spec};
+use thalweg_log::CompactionConfig;
 use thalweg_model::{LeaderEpoch, Offset, ReplicaId};
 use thalweg_replica::{AccessError, AppendError, Deletion};
 
@@ -456,4 +457,32 @@ fn follower_serves_reads_only_in_its_leaders_epoch() {
         marks_at(leader, None),
         Err(AccessError::NotLeader)
     ));
+}
+
+#[test]
+fn a_follower_that_is_down_does_not_hold_compaction_back() {
+    let dirty_bytes = |loses_follower: bool| {
+        let mut cluster = Cluster::new();
+        let groups = [0, 1, 2].map(|at| {
+            let mut spec = spec(0, at, 1);
+            spec.config.segment_bytes = 100;
+            spec.config.compaction = Some(CompactionConfig::default());
+            cluster.nodes[at].shard.add(spec, now(0))
+        });
+        cluster.run(3_000);
+        let leader = cluster.leader(groups[0]).unwrap();
+        if loses_follower {
+            cluster.kill((leader + 1) % 3, true);
+        }
+        for _ in 0..3 {
+            cluster.append(leader, groups[0], "one segment");
+            cluster.run(20);
+        }
+        let need = cluster.nodes[leader]
+            .shard
+            .compaction_need(groups[0], now(cluster.ms));
+        need.map(|need| need.dirty_bytes)
+    };
+    assert!(dirty_bytes(false) > Some(0));
+    assert_eq!(dirty_bytes(true), dirty_bytes(false));
 }
