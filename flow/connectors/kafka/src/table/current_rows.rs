@@ -15,7 +15,7 @@ use thalweg_client::{Fetcher, TopicPartition};
 use thalweg_model::batch::Record;
 
 use super::change_events::UNUSABLE_TOMBSTONE;
-use super::decoder::Decoded;
+use super::decoder::{Decoded, Entry, RecordDecoder};
 use super::second_reading::SecondReading;
 use crate::reconcile::{KeySigns, LatestRecords, SharedKeys, Version};
 
@@ -53,6 +53,10 @@ struct Search {
     tables: SharedKeys,
     /// Whether a record has no key, or is a `TRUNCATE`.
     has_other_records: bool,
+    /// Recognizes a `TRUNCATE`, if the table has no key and the records are in one partition.
+    decoder: Option<RecordDecoder>,
+    /// The partition and the offset of the last one.
+    truncation: Option<(usize, i64)>,
 }
 
 /// The records of a backfill that no later one supersedes.
@@ -73,7 +77,11 @@ impl CurrentRows {
             .iter()
             .map(|(at, it)| (at.partition, it.end))
             .collect();
+        let is_ordered = extents.iter().filter(|it| it.1.end > 0).count() == 1
+            && !table.layout.value.format.expects_several_tables();
         let mut search = Search {
+            decoder: (table.lacks_key() && is_ordered).then(|| table.decoder()),
+            truncation: None,
             fetcher: table.fetcher(),
             unread: BTreeMap::new(),
             latest: LatestRecords::default(),
@@ -112,12 +120,7 @@ impl CurrentRows {
             return Ok(());
         };
         let lacks_key = self.table.lacks_key();
-        if search.tables.are_found()
-            || (lacks_key && (search.has_other_records || search.signs.are_doubtful()))
-        {
-            // The last record of a key is not its row, so the job reads the history.
-            (self.search, self.kept) = (None, Vec::new());
-        } else if !search.unread.is_empty() {
+        if !search.unread.is_empty() {
             for mut fetched in self.table.poll(&mut search.fetcher)? {
                 let Some(&index) = search.unread.get(&fetched.partition) else {
                     continue;
@@ -130,12 +133,21 @@ impl CurrentRows {
                     search.unread.remove(&fetched.partition);
                 }
                 super::rows::for_each_batch(&fetched, |entries| {
-                    let mut records = entries.iter().map(|it| &it.0);
-                    records.try_for_each(|it| {
+                    entries.iter().try_for_each(|it| {
                         search.note(&self.table, (index, &fetched.partition), it)
                     })
                 })?;
             }
+        } else if let Some((index, offset)) =
+            search.truncation.filter(|_| !search.tables.are_found())
+        {
+            // A table that has lost its key is written again, so the job reads the history from there.
+            (self.search, self.kept[index].0) = (None, offset + 1);
+        } else if search.tables.are_found()
+            || (lacks_key && (search.has_other_records || search.signs.are_doubtful()))
+        {
+            // The last record of a key is not its row, so the job reads the history.
+            (self.search, self.kept) = (None, Vec::new());
         } else if let Some(keys) = search.latest.next_keys()? {
             for version in keys.iter().flat_map(|it| &it.versions) {
                 if version.is_row || !lacks_key {
@@ -151,7 +163,7 @@ impl CurrentRows {
     /// Whether the job has to read a record.
     pub(super) fn keeps(&self, partition: usize, record: &Record<'_>) -> bool {
         let (offset, kept) = (record.offset.value(), self.kept.get(partition));
-        record.key.is_none()
+        (record.key.is_none() && !self.table.lacks_key())
             || kept.is_none_or(|(end, kept)| offset >= *end || kept.contains(offset))
     }
 
@@ -188,11 +200,23 @@ impl Search {
         &mut self,
         table: &SecondReading,
         (index, partition): (usize, &TopicPartition),
-        record: &Record<'_>,
+        entry: &Entry<'_>,
     ) -> Result<()> {
-        self.has_other_records |= record
+        let record = &entry.0;
+        if record
             .key
-            .is_none_or(|it| it.starts_with(br#"{"__truncated":"#));
+            .is_none_or(|it| it.starts_with(br#"{"__truncated":"#))
+        {
+            self.has_other_records = true;
+            // The job itself reports a record that it cannot decode.
+            let decoded = self
+                .decoder
+                .as_mut()
+                .and_then(|it| it.decode(partition, &[*entry]).ok());
+            if decoded.is_some_and(|it| !it.truncations.is_empty()) {
+                self.truncation = Some((index, record.offset.value()));
+            }
+        }
         let Some(key) = record.key else {
             return Ok(());
         };

@@ -61,7 +61,10 @@ impl KafkaSource {
                 .partitions
                 .iter()
                 .map(|Partition { split, notes, .. }| {
-                    let end = notes.backfill_until.unwrap_or(split.position.offset);
+                    let end = notes
+                        .backfill_until
+                        .filter(|_| notes.goes_by_record_keys || !table.lacks_key());
+                    let end = end.unwrap_or(split.position.offset);
                     (
                         split.partition.clone(),
                         split.position.offset..end.min(self.hold(split)),

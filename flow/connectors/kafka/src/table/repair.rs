@@ -211,12 +211,13 @@ impl Repairs {
         if self.table.lacks_key() {
             let answer = runtime.block_on(self.expiry.removals.look_up(partition))?;
             let removed = answer.since(offset.max(current_until));
+            let is_compacted = self.tombstone_life_ms(&partition.topic)?.is_some();
             let evidence = match offset < current_until {
                 _ if removed.is_rewritten => Evidence::Proven,
                 // The last records of the backfill stay until compaction passes its end.
-                true if removed.is_certain => Evidence::None,
+                true if removed.is_certain || !is_compacted => Evidence::None,
                 true => Evidence::Suspected,
-                false => Evidence::proven_if(self.tombstone_life_ms(&partition.topic)?.is_some()),
+                false => Evidence::proven_if(is_compacted),
             };
             return self
                 .report(evidence, &Obstacle::NoPrimaryKey)

@@ -316,7 +316,10 @@ impl KafkaSource {
             self.emit_chunks(index, (&batches, wanted), recalls_until.is_some(), intake)?
         };
         self.partitions[index].end_read(unread);
-        self.partitions[index].update_notes();
+        let current_until = self.current_rows.as_ref().map_or(0, |it| it.end(index));
+        let own = &mut self.partitions[index];
+        own.notes.goes_by_record_keys &= own.is_before(current_until);
+        own.update_notes();
         Ok(())
     }
 
