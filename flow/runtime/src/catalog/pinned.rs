@@ -11,6 +11,9 @@ use super::{LiveCatalog, iceberg_declaration, lock};
 use crate::state::manifest::Definitions;
 
 const REGISTRY: &str = "registry";
+/// The question that the jobs of release 0.5.0 and earlier have not asked.
+const RULES: &str = "rules";
+const EXACT: &str = "exact";
 
 /// Gives the stored answers, and asks a cluster for the others if it has one.
 #[derive(Default)]
@@ -53,6 +56,12 @@ impl PinnedCatalog {
         })
     }
 
+    /// Returns the definitions with which a job gets the current tables, and keeps its rules.
+    pub(crate) fn rules_of(stored: &Definitions) -> Definitions {
+        let rules = stored.get(RULES).cloned().unwrap_or_default();
+        Definitions::from_iter((!stored.is_empty()).then(|| (RULES.to_owned(), rules)))
+    }
+
     /// The answers that it has given.
     pub(crate) fn used(&self) -> Definitions {
         lock(&self.used).clone()
@@ -85,6 +94,13 @@ impl PinnedCatalog {
 }
 
 impl Catalog for PinnedCatalog {
+    fn has_exact_rules(&self) -> bool {
+        let is_exact =
+            self.stored.is_empty() || self.stored.get(RULES).is_some_and(|it| it == EXACT);
+        lock(&self.used).extend(is_exact.then(|| (RULES.to_owned(), EXACT.to_owned())));
+        is_exact
+    }
+
     fn table(
         &self,
         schema: Option<&str>,

@@ -116,12 +116,12 @@ impl Change {
             change.infer_lineage(job, home, context)?;
         }
         if let Some(text) = change.flags.from_savepoint.clone() {
-            let (owner, own) = text.split_once('/').unwrap_or((name, &text));
-            let savepoint = Savepoint::new(&crate::job::check_name(owner)?, own)?;
+            let savepoint = Savepoint::parse(&text, name)?;
+            crate::job::check_name(&savepoint.job)?;
             let description = runtime
                 .block_on(savepoint.describe(home))?
                 .ok_or_else(|| savepoint.missing())?;
-            description.manifest.check_format(owner)?;
+            description.manifest.check_format(&savepoint.job)?;
             change.match_savepoint(job, &savepoint, &description)?;
             change.savepoint = Some((savepoint, description));
         } else {

@@ -16,6 +16,7 @@ use crate::result_topics;
 use crate::state::changelog;
 use crate::state::compacted::CompactedMap;
 use crate::state::manifest::Definitions;
+use crate::state::savepoints::Savepoint;
 
 /// Among the definitions, the table that stores the result of a script's only `SELECT`.
 pub(super) const RESULT_TABLE: &str = "result";
@@ -66,6 +67,19 @@ impl Script {
         inspection: Option<&Inspection>,
         cluster: impl FnOnce() -> Result<Arc<LiveCatalog>>,
     ) -> Result<Job> {
+        self.resolve_from(None, name, purpose, inspection, cluster)
+    }
+
+    /// Works as [`Self::resolve`]. A job that starts from a savepoint gets the definitions in it.
+    #[doc(hidden)]
+    pub fn resolve_from(
+        &mut self,
+        savepoint: Option<&str>,
+        name: Option<&str>,
+        purpose: Purpose,
+        inspection: Option<&Inspection>,
+        cluster: impl FnOnce() -> Result<Arc<LiveCatalog>>,
+    ) -> Result<Job> {
         let outline = flow_sql::outline(&self.text);
         let job_name = self.job_name(name, outline.pipeline_name.as_deref());
         let result_table =
@@ -83,19 +97,27 @@ impl Script {
         let live = &cluster()?;
         // The planner says best which name needs the cluster.
         let stored = match wait(live.client()) {
+            Ok(client) if let Some(text) = savepoint => {
+                let saved = wait(Savepoint::parse(text, &job_name)?.describe(client))?;
+                saved.map(|it| it.manifest.tables).unwrap_or_default()
+            }
             Ok(client) if !purpose.is_reset => {
                 wait(stored_definitions(client, &job_name, purpose))?
             }
-            Ok(_) | Err(_) => Definitions::new(),
+            // The rules decide the types of the results, on which consumers depend.
+            Ok(client) => PinnedCatalog::rules_of(
+                &wait(stored_definitions(client, &job_name, purpose)).unwrap_or_default(),
+            ),
+            Err(_) => Definitions::new(),
         };
         let plan_with = |stored| {
             let catalog = PinnedCatalog::in_cluster(&job_name, stored, Arc::clone(live));
             let planned = self.plan_quietly(name, &catalog, result_table, inspection);
             planned.map(|job| (job, catalog.used()))
         };
-        let is_known = !stored.is_empty();
+        let rules = PinnedCatalog::rules_of(&stored);
         let (mut job, mut definitions) = match plan_with(stored) {
-            Err(_) if is_known => plan_with(Definitions::new())?,
+            Err(_) if !rules.is_empty() => plan_with(rules)?,
             planned => planned?,
         };
         definitions.extend(result_table.map(|name| (RESULT_TABLE.to_owned(), name.to_owned())));

@@ -23,7 +23,11 @@ use super::version::Version;
 /// Format 3 adds packs of rows to the state `Join`. The entries of earlier formats stay beside them.
 ///
 /// In format 4, the prefixes of states and the ids of sources need not follow from their names.
-const FORMAT: u32 = 4;
+///
+/// Format 5 is that of jobs with [exact statements](Plan::is_exact), which release 0.5.0 would plan
+/// differently. It adds exact sums and the states of views. No stored job moves to it by itself.
+const FORMAT: u32 = 5;
+const FORMAT_OF_FREE_KEYS: u32 = 4;
 /// A job keeps this format until a change needs the next, so that release 0.4.0 can still run it.
 const FORMAT_OF_NAMED_KEYS: u32 = 3;
 
@@ -110,6 +114,9 @@ impl Manifest {
         if let Some([from, to]) = ends {
             manifest.sources.insert("input".to_owned(), from);
             manifest.sinks.insert(to);
+        }
+        if (0..plan.sinks.len()).any(|sink| plan.is_exact(sink)) {
+            manifest.format = FORMAT;
         }
         manifest
     }
@@ -330,7 +337,7 @@ impl Manifest {
             || lineage.sources.values().any(|it| it.is_stale);
         // Format 1 must stay recognizable, and no release continues it without its own states.
         if (self.states != states || self.sources != sources || is_stale) && self.format > 1 {
-            self.format = FORMAT;
+            self.format = self.format.max(FORMAT_OF_FREE_KEYS);
         }
         (self.states, self.sources) = (states, sources);
         self.mid_stream = lineage

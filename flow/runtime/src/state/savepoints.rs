@@ -83,6 +83,12 @@ impl Savepoint {
         })
     }
 
+    /// Reads `[JOB/]NAME`, in which the default is `job`.
+    pub(crate) fn parse(text: &str, job: &str) -> Result<Self> {
+        let (owner, name) = text.split_once('/').unwrap_or((job, text));
+        Self::new(owner, name)
+    }
+
     /// Returns the savepoints of a job, also after the job was deleted.
     pub async fn all(client: &Client, job: &str) -> Result<Vec<Self>> {
         let (topics, prefix) = (client.all_topics().await?, savepoint_prefix(job));

@@ -40,6 +40,7 @@ pub(super) async fn deploy(
     variables: Vec<(String, String)>,
 ) -> Result<()> {
     let mut file = file.clone();
+    file.restored.clone_from(&change.from_savepoint);
     file.policy.variables.clone_from(&variables);
     let (mut script, mut job) = file.compile(connection, Purpose::DEPLOY.resetting(reset))?;
     job.change = change;

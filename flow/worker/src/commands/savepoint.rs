@@ -57,6 +57,7 @@ pub(super) async fn execute(command: SavepointCommand, connection: &Connection) 
                         file,
                         name: Some(job.clone()),
                         takeover: TakeoverFlags::default(),
+                        restored: None,
                         policy: local_policy(),
                     };
                     (Some(script.plan(connection, Purpose::RUN)?.1), None)

@@ -6,6 +6,7 @@
 //! records its archive again.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -221,11 +222,11 @@ fn results(broker: &Broker, format: u32, prefix: &str) -> Vec<BTreeMap<String, i
         .collect()
 }
 
-fn archive(format: u32) -> PathBuf {
+fn archive(format: impl Display) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/process/job_format_{format}.tar.gz"))
 }
 
-fn tar(workspace: &Workspace, format: u32, mode: &str, members: &[&str]) {
+fn tar(workspace: &Workspace, format: impl Display, mode: &str, members: &[&str]) {
     let mut tar = Command::new("tar");
     tar.args(["--sparse", "--owner=0", "--group=0", mode])
         .arg(archive(format))
@@ -351,6 +352,65 @@ fn a_job_of_format_1_that_cannot_recall_its_old_rows_starts_over_as_advised() {
     run("out", "--reset");
     run("fresh", "--name fresh");
     assert_eq!(results(&broker, 1, "out"), results(&broker, 1, "fresh"));
+}
+
+#[test]
+fn a_view_of_release_0_5_0_and_its_savepoint_keep_their_types() {
+    const ARCHIVE: &str = "4_view";
+    let script = |table: &str| {
+        format!(
+"CREATE TABLE {table} AS SELECT k, avg(v) AS mean, rank() OVER (ORDER BY sum(v)) AS place
+             FROM sales /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */ GROUP BY k")
+    };
+    let sell = |broker: &Broker, sale: &str| broker.send(batches("sales", 0, [record(sale)]));
+    if let Some(released) = std::env::var_os("FLOW_RELEASED_BIN") {
+        let (mut broker, workspace) = (Broker::start(), Workspace::new(&script("means")));
+        broker.create("sales", 1);
+        broker.admin("topic alter sales --set retention.ms=-1");
+        sell(&broker, r#"{"k": "a", "v": 1}"#);
+        sell(&broker, r#"{"k": "b", "v": 2}"#);
+        for arguments in ["run job.sql --name job", "savepoint create job s"] {
+            let mut worker = Command::new(&released);
+            worker
+                .args(arguments.split(' '))
+                .args(["-b", &broker.address])
+                .envs(crate::harness::FREE_QUERY_PORTS);
+            Process::spawn(worker.current_dir(workspace.path(""))).succeeds();
+        }
+        broker.copy_directory("data", workspace.path("broker").to_str().unwrap());
+        tar(&workspace, ARCHIVE, "-czf", &["broker"]);
+        return;
+    }
+
+    let (mut broker, workspace) = (Broker::start(), Workspace::new(""));
+    tar(&workspace, ARCHIVE, "-xzf", &[]);
+    broker.copy_directory(workspace.path("broker").to_str().unwrap(), "data");
+    let stored = manifest(&broker);
+    sell(&broker, r#"{"k": "a", "v": 2}"#);
+    let run = |table: &str, flags: &str| {
+        workspace.write("job.sql", script(table));
+        workspace.write(
+            "ask.sql",
+            format!("SELECT mean, place FROM {table} WHERE k = 'a'"),
+        );
+        let flow = |command: &str| {
+            workspace
+                .flow(&format!("{command} -b {}", broker.address))
+                .succeeds()
+        };
+        flow(&format!("run job.sql --name {flags}"));
+        flow("sql -f ask.sql -o csv").replace("mean,place\n", "")
+    };
+    assert_eq!(run("means", "job"), "1.5,2\n");
+    for part in ["format", "states"] {
+        assert_eq!(manifest(&broker)[part], stored[part]);
+    }
+    assert_eq!(
+        run("restored", "restored --from-savepoint job/s"),
+        "1.5,2\n"
+    );
+    assert_eq!(run("means", "job --reset"), "1.5,2\n");
+    assert_eq!(run("fresh", "fresh"), "1.5000000000000000000,2\n");
 }
 
 /// `options` are those that the stored job has on its source tables.
