@@ -47,6 +47,11 @@ pub fn shown(expr: Expr) -> Result<Expr> {
     }
 }
 
+/// Returns a literal that was cast to text, so that it does not take a source type.
+pub fn as_plain_text(literal: Expr) -> Result<Expr> {
+    Call::new("SAME_TEXT", vec![literal]).strict(T::String, |a| a[0].clone())
+}
+
 /// Converts like [`shown`], but a `char(n)` loses its blanks, as in a cast.
 pub fn text(expr: Expr) -> Result<Expr> {
     match of(&expr.data_type) {

@@ -23,6 +23,7 @@ use datafusion::optimizer::AnalyzerRule;
 use super::aggregates::in_own_order;
 use super::call::Call;
 use super::cast::Target;
+use super::correlation::with_keys_as_columns;
 use super::duplicates::{can_repeat_key, show_original_keys};
 use super::planner::{call, convert, wrap};
 use super::representative::representative;
@@ -159,6 +160,9 @@ impl Types<'_> {
 
     fn correct_keys(self, mut plan: LogicalPlan) -> Result<LogicalPlan> {
         match &mut plan {
+            LogicalPlan::Filter(filter) if filter.predicate.contains_outer() => {
+                return with_keys_as_columns(filter.clone());
+            }
             LogicalPlan::Sort(sort) => {
                 (sort.expr.iter_mut()).try_for_each(|it| self.order(&mut it.expr))?;
                 // After the last key, the order of equal rows is open.

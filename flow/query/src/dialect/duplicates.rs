@@ -13,7 +13,7 @@ use datafusion::logical_expr::{
 
 use super::planner::call;
 
-fn columns(plan: &LogicalPlan) -> Vec<Expr> {
+pub(super) fn columns(plan: &LogicalPlan) -> Vec<Expr> {
     Vec::from_iter(plan.schema().columns().into_iter().map(Expr::Column))
 }
 

@@ -13,6 +13,7 @@ mod binary;
 mod call;
 mod cast;
 mod common_types;
+mod correlation;
 mod datetime;
 mod datum;
 mod dimensions;

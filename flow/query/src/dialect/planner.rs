@@ -341,6 +341,13 @@ pub(super) fn unify_operands(mut expr: Expr, schema: &DFSchema) -> Result<Expr> 
         Expr::InList(it) => [&mut *it.expr].into_iter().chain(&mut it.list).collect(),
         Expr::Between(it) => vec![&mut *it.expr, &mut *it.low, &mut *it.high],
         Expr::BinaryExpr(it) => vec![&mut *it.left, &mut *it.right],
+        // DataFusion plans `trim` and `position` without asking the dialect.
+        Expr::ScalarFunction(it) if it.name().ends_with("trim") || it.name() == "strpos" => {
+            it.args
+                .iter_mut()
+                .try_for_each(|it| make_text(it, convert, schema))?;
+            Vec::new()
+        }
         Expr::Like(it) => {
             prepare_match(&mut it.expr, &mut it.pattern, schema)?;
             Vec::new()
@@ -609,7 +616,11 @@ impl ExprPlanner for Planner {
                 unify(vec![&mut left, &mut right], Purpose::Comparison, schema)?;
                 // The result has the type that the comparison gives its left side.
                 let [own, compared] = [&types[0], &types[1]].map(Class::of);
-                if own != compared && own.converts_to(compared) && compared != Class::Other
+                let stays_padded = own == Class::Padded && is_untyped(other);
+                if own != compared
+                    && own.converts_to(compared)
+                    && !stays_padded
+                    && compared != Class::Other
                     || is_untyped(value) && !is_untyped(other)
                 {
                     let to = if own == Class::Date {

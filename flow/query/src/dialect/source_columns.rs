@@ -65,7 +65,8 @@ pub(crate) fn plain_filter(table: &dyn Table, filter: &Expr) -> Option<Expr> {
     // This lets a table find a row by a key of the type `char(n)`.
     if let Expr::BinaryExpr(test) = filter
         && let (Expr::ScalarFunction(key), Operator::Eq) = (&*test.left, test.op)
-        && let ("dialect_comparable", [Expr::Column(column)]) = (key.name(), &key.args[..])
+        && key.name() == Target::from(DataType::Utf8).call_name()
+        && let [Expr::Column(column)] = &key.args[..]
         && let SourceType::Padded(Some(length)) = source(&column.name)?
     {
         let text = literal_text(&test.right)?;

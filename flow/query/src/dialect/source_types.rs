@@ -148,9 +148,7 @@ impl<'a> Scope<'a> {
             Expr::ScalarSubquery(it) => return column_types(&it.subquery).pop()?,
             Expr::Case(case) => {
                 let results = case.when_then_expr.iter().map(|it| &it.1);
-                return results
-                    .chain(&case.else_expr)
-                    .find_map(|it| self.type_of(it));
+                return self.common_type(results.chain(&case.else_expr).map(|it| &**it));
             }
             Expr::ScalarFunction(it) => (it.name(), &it.args),
             Expr::AggregateFunction(it) => (it.func.name(), &it.params.args),
@@ -158,24 +156,27 @@ impl<'a> Scope<'a> {
             _ => return None,
         };
         CHOOSING.split(' ').find(|it| *it == name)?;
-        arguments.iter().find_map(|it| self.type_of(it))
+        self.common_type(arguments.iter())
+    }
+
+    /// Beside text, a `citext` is text.
+    fn common_type<'e>(&self, exprs: impl Iterator<Item = &'e Expr>) -> Option<SourceType> {
+        let typed = exprs.filter(|it| !matches!(it, Expr::Literal(..) | Expr::Placeholder(_)));
+        let types = Vec::from_iter(typed.map(|it| self.type_of(it)));
+        let first = types.iter().flatten().next().cloned();
+        first.filter(|it| *it != SourceType::Caseless || !types.contains(&None))
     }
 
     fn is_caseless(&self, expr: &Expr) -> bool {
         self.type_of(expr) == Some(SourceType::Caseless)
     }
 
-    /// Corrects operands that are compared with each other. Beside text, a `citext` is text.
+    /// Corrects operands that are compared with each other.
     fn compare(&self, operands: Vec<&mut Expr>, orders: bool) -> Result<()> {
-        let Some(source) = operands.iter().find_map(|it| self.type_of(it)) else {
+        let Some(source) = self.common_type(operands.iter().map(|it| &**it)) else {
             return Ok(());
         };
-        let is_text = |it: &Expr| {
-            !self.is_caseless(it) && !matches!(it, Expr::Literal(..) | Expr::Placeholder(_))
-        };
-        if source == SourceType::Caseless && operands.iter().any(|it| is_text(it)) {
-            return Ok(());
-        }
+
         operands
             .into_iter()
             .try_for_each(|it| make_key(it, &source, orders))

@@ -476,7 +476,9 @@ fn translate_expr(expr: &mut Expr) -> Result<()> {
             }
             call(UNIFY, [take(expr)])
         }
-        Expr::Case { .. }
+        Expr::Trim { .. }
+        | Expr::Position { .. }
+        | Expr::Case { .. }
         | Expr::InList { .. }
         | Expr::Between { .. }
         | Expr::IsDistinctFrom(..)

@@ -358,7 +358,16 @@ impl Planner<'_> {
                         arg if is_ilike => source_types::shown(arg).at(*position),
                         arg => Ok(arg),
                     });
-                    let args = args.collect::<Result<_>>()?;
+                    let mut args = args.collect::<Result<Vec<_>>>()?;
+                    if let ([a, b], "=" | "<>" | "<" | "<=" | ">" | ">=") = (&args[..], &*call.name)
+                        && let Some(at) = [b, a]
+                            .iter()
+                            .position(|it| source_types::of(&it.data_type).is_some())
+                        && args[at].data_type == DataType::String
+                        && matches!(term.args[at].kind, TermKind::Cast(..))
+                    {
+                        args[at] = source_types::as_plain_text(args[at].clone()).at(*position)?;
+                    }
                     match self.flink_function(term, Usage::Scalar) {
                         Some(function) => {
                             self.call_flink_function(&function, Usage::Scalar, scope.node, args)

@@ -46,11 +46,13 @@ def comparable(value: object) -> object:
 
 
 def is_same(asked: object, stored: object) -> bool:
-    """A job stores quotients as doubles, as the shell returns them. The PostgreSQL listener returns more digits."""
+    """A job rounds quotients after 19 or 20 places. The PostgreSQL listener can return more digits."""
     if isinstance(asked, tuple) and isinstance(stored, tuple):
         return len(asked) == len(stored) and all(map(is_same, asked, stored))
     if isinstance(stored, float) and isinstance(asked, (float, Decimal)):
         return math.isclose(asked, stored, rel_tol=1e-12, abs_tol=1e-18)
+    if isinstance(stored, Decimal) and isinstance(asked, Decimal) and int(stored.as_tuple().exponent) <= -19:
+        return math.isclose(asked, stored, rel_tol=1e-15, abs_tol=1e-18)
     return asked == stored
 
 

@@ -1,0 +1,115 @@
+//! Queries and views of captured values, beside the same statements in their PostgreSQL.
+
+use super::Cluster;
+use crate::connectors::postgres::{Connection, Postgres};
+use crate::harness::wait_until;
+
+const SCHEMA: &str = "CREATE EXTENSION citext;
+CREATE TYPE urgency AS ENUM ('low', 'medium', 'high');
+CREATE TABLE t (id int PRIMARY KEY, c char(6), d char(4), e urgency, m citext, i interval, s text, n numeric(20, 2), u numeric, f float8);
+INSERT INTO t VALUES
+  (1, 'paid', 'new', 'low', 'Ann', '1 day', 'paid', 4.19, 1.5, 1.5),
+  (2, 'new', 'paid', 'high', 'ann', '24 hours', 'ann', 0.07, 0.001, 2),
+  (3, 'paid', 'x', 'medium', 'Bob', '-1 mon 2 days -00:00:01.5', 'paid ', 12345.67, 300, 0.25),
+  (4, 'x', 'x', 'high', 'al', '100 hours', 'x', -3, 7, -1),
+  (5, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL)";
+const CAPTURED: &str = r#"WITH t AS (SELECT * FROM typed."shop.public.t")"#;
+
+const QUERIES: &str = "
+SELECT id, c, length(c), c || '!' AS a, concat(c, '!'), c LIKE 'paid' AS b, c ILIKE 'PAID' AS g, c = s AS h FROM t WHERE c = 'paid'
+SELECT id, c IN ('x', 'new ') AS a, c > 'new' AS b, nullif(c, 'x'), CASE c WHEN 'new' THEN 1 END AS g FROM t
+SELECT a.id, b.id AS other FROM t a JOIN t b ON a.c = b.d
+SELECT count(*) FROM t GROUP BY coalesce(c, 'paid')
+SELECT count(*) FROM (SELECT c FROM t UNION SELECT d FROM t) x
+SELECT min(e) AS a, max(e) AS b, max(c) AS g, min(m) AS h, max(m) AS j, min(i) AS k, max(i) AS l FROM t
+SELECT e, count(*) FROM t WHERE e > 'low' GROUP BY e HAVING max(e) BETWEEN 'medium' AND 'high'
+SELECT id, e FROM t ORDER BY coalesce(e, 'low') DESC, id LIMIT 3
+SELECT id, rank() OVER (ORDER BY e) AS a, rank() OVER (ORDER BY m) AS b, count(*) OVER (PARTITION BY i) AS g FROM t
+SELECT id FROM t a WHERE EXISTS (SELECT 1 FROM t b WHERE b.c = a.c AND b.e > a.e) OR e >= (SELECT max(e) FROM t)
+SELECT id, m = 'ANN' AS a, m = s AS b, m LIKE 'A%' AS g, m::text = 'ann' AS h, m < 'B' AS j FROM t
+SELECT lower(m), count(*) FROM t GROUP BY m
+SELECT count(DISTINCT m) AS a, count(DISTINCT i) AS b, count(DISTINCT e) AS g FROM t
+SELECT count(*) FROM (SELECT DISTINCT m, i FROM t) x
+SELECT a.id, b.id AS other FROM t a JOIN t b USING (m, i)
+SELECT id FROM t WHERE m IN (SELECT m FROM t WHERE id = 2) AND c NOT IN (SELECT d FROM t WHERE id = 1)
+SELECT id, i, i > '2 days' AS a, i = INTERVAL '1 day' AS b FROM t
+SELECT id, greatest(e::text, 'j'), trim(c) AS a, position('a' IN c) AS b, m = 'ANN'::text AS g FROM t
+SELECT id, (SELECT max(e) FROM t b WHERE b.m = a.m) AS x, (SELECT count(*) FROM t b WHERE b.c = a.d) AS y FROM t a
+SELECT avg(n) AS a, avg(id) AS b, sum(n) / count(*) AS g, round(100 * avg(n), 3) AS h, coalesce(avg(n), sum(n)) AS j, sum(f) FROM t
+SELECT id, n / 7 AS a, u * u - n AS b, round(u / 3, 9) AS g, round(n / sum(n) OVER (), 15) AS h FROM t
+SELECT a.id FROM t a JOIN (SELECT sum(n) AS v FROM t GROUP BY id) b ON a.n / 1.0001 = b.v
+SELECT id, round(100 / n, 6) FROM t";
+
+/// Sorts the rows, and drops the zeros at the end of fractions, of which a view can have more.
+fn comparable(rows: &str) -> Vec<String> {
+    let cell = |text: &str| match text.contains('.') {
+        true => text.trim_end_matches('0').trim_end_matches('.').to_owned(),
+        false => text.to_owned(),
+    };
+    let row = |line: &str| Vec::from_iter(line.split('|').map(cell)).join("|");
+    let mut rows = Vec::from_iter(rows.lines().map(row));
+    rows.sort();
+    rows
+}
+
+#[test]
+fn captured_values_keep_their_meaning_in_queries_and_views() {
+    let (cluster, server) = (Cluster::start(""), Postgres::start(SCHEMA));
+    let source = format!(
+        "meta: {{name: shop, type: postgres-source, topic: shop}}\n\
+         postgres: {{url: '{}', tables: [t], topic-per-table: true}}",
+        server.url("postgres")
+    );
+    cluster.workspace.write("shop.yaml", &source);
+    cluster.flow("deploy shop.yaml").succeeds();
+    cluster.becomes(&format!("{CAPTURED} SELECT count(*) FROM t"), "5\n");
+    let (theirs, ours) = (
+        server.connect("postgres"),
+        Connection::open(&cluster.postgres),
+    );
+    let (queries, mut script) = (Vec::from_iter(QUERIES.trim().lines()), String::new());
+    for (number, query) in queries.iter().enumerate() {
+        let answer = ours.sql(&format!("{CAPTURED} {query}"));
+        assert_eq!(
+            comparable(&answer),
+            comparable(&theirs.sql(query)),
+            "{query}"
+        );
+        script += &format!("CREATE TABLE v{number} AS {CAPTURED} {query};\n");
+    }
+    for start in ["", "CREATE MATERIALIZED VIEW refused AS"] {
+        let mut refused = cluster.psql(&format!(
+            "{start} {CAPTURED} SELECT greatest(e, 'low') FROM t"
+        ));
+        assert_ne!(refused.exit_code(), Some(0));
+        assert!(
+            refused.stderr().contains("cast the column to text"),
+            "{}",
+            refused.stderr()
+        );
+    }
+
+    cluster.workspace.write("views.sql", &script);
+    cluster.flow("deploy views.sql").succeeds();
+    cluster.becomes("SELECT max(e) FROM v6", "high\n");
+    let await_views = || {
+        for (number, query) in queries.iter().enumerate() {
+            let expected = comparable(&theirs.sql(query));
+            wait_until(&format!("the view of `{query}` has {expected:?}"), || {
+                comparable(&ours.sql(&format!("SELECT * FROM v{number}"))) == expected
+            });
+        }
+    };
+    await_views();
+
+    let is_told = || {
+        let mut query = cluster.psql(&format!("SELECT * FROM v{}", queries.len() - 1));
+        query.exit_code();
+        query.stderr().contains("division by zero")
+    };
+    theirs.sql("UPDATE t SET n = (id - 1) * 1e15, f = 1e20 WHERE id < 3");
+    wait_until("readers are told of the bad value", is_told);
+    theirs.sql("UPDATE t SET n = 4, f = 1, m = 'Bob', e = 'medium' WHERE id < 3; DELETE FROM t WHERE id = 2");
+    await_views();
+    wait_until("the notice is gone", || !is_told());
+}
