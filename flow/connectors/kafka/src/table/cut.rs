@@ -11,14 +11,8 @@ use super::current_rows::CurrentRows;
 use super::partition::Partition;
 use super::rounds::Rounds;
 use super::scan::Bound;
-use super::source::KafkaSource;
+use super::source::{KafkaSource, Opening};
 use crate::reconcile::may_be_compacted;
-
-/// What a source decides at its first refresh, when the job has said how it reads.
-pub(super) struct Opening {
-    pub(super) is_new: bool,
-    pub(super) wants_current_rows: bool,
-}
 
 impl KafkaSource {
     /// Notes where the backfill of a new source ends, and starts the search for the current rows.

@@ -25,7 +25,6 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use super::KafkaTable;
 use super::change_events::{ChangeEvents, EventNotes};
 use super::current_rows::CurrentRows;
-use super::cut::Opening;
 use super::decoder::{Decoded, Entry, RecordDecoder};
 use super::old_rows::OldRowCheck;
 use super::partition::{CutNotes, Partition};
@@ -66,6 +65,12 @@ struct GroupCommit {
     group: String,
     offsets: Offsets,
     last: Instant,
+}
+
+/// What a source decides at its first refresh, when the job has said how it reads.
+pub(super) struct Opening {
+    pub(super) is_new: bool,
+    pub(super) wants_current_rows: bool,
 }
 
 /// The source of a `kafka` or `upsert-kafka` table.
