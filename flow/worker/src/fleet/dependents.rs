@@ -50,12 +50,11 @@ fn lost_columns<'a>(
                     .iter()
                     .any(|it| it.name == column.name && it.data_type == column.data_type)
             };
-            lost.extend(
-                old.columns
-                    .iter()
-                    .filter(|it| !is_kept(it))
-                    .map(|column| (topic, column, new)),
-            );
+            // Every reader needs the key, but a view can do with another one.
+            let mut columns =
+                Vec::from_iter(old.columns.iter().enumerate().filter(|it| !is_kept(it.1)));
+            columns.sort_by_key(|it| old.primary_key.contains(&it.0));
+            lost.extend(columns.into_iter().map(|it| (topic, it.1, new)));
         }
     }
     lost
