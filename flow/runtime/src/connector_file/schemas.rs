@@ -68,7 +68,7 @@ impl SchemaSource for StepSchemas {
             if unknown.len() >= UNKNOWN_MAX {
                 unknown.clear();
             }
-            unknown.insert(schema, (Instant::now(), reason.clone()));
+            unknown.insert(schema, (flow_state::clock::now(), reason.clone()));
         }
         found
     }
