@@ -87,6 +87,38 @@ fn a_file_is_applied_exported_changed_and_pruned() {
 }
 
 #[test]
+fn pruning_spares_the_own_user_and_topics_in_use() {
+    let (broker, _data) = start();
+    let before = b"topics: [{name: _flow-status, partitions: 1}, {name: totals}, {name: refused}, {name: unused}]
+users: [{name: admin, password: '${env:PATH}'}, {name: unused, password: '${env:PATH}'}]";
+    let after = b"users: []
+topics: [{name: orders, configs: {produce.errors.deadletterqueue.topic.name: refused}}]";
+    for login in [
+        "sasl.username=admin",
+        r#"sasl.jaas.config=x.ScramLoginModule required username="admin";"#,
+    ] {
+        run_ok(&broker, &["apply", "-"], before);
+        let report = br#"{"reported_at_ms":0,"topics":["totals"]}"#;
+        run_ok(
+            &broker,
+            &["produce", "_flow-status", "--key", "sum"],
+            report,
+        );
+        run_ok(
+            &broker,
+            &["-X", login, "apply", "-", "--prune", "topics,users"],
+            after,
+        );
+        let state = cli(&broker, "apply --export");
+        let names = state.lines().filter_map(|it| it.strip_prefix("  - name: "));
+        assert_eq!(
+            Vec::from_iter(names.map(|it| it.trim_matches('"'))),
+            ["orders", "refused", "totals", "admin"]
+        );
+    }
+}
+
+#[test]
 fn a_file_with_an_error_changes_nothing_and_names_its_line() {
     let (broker, _data) = start();
     for (right, wrong, line) in [

@@ -7,6 +7,10 @@ use serde_saphyr::Spanned;
 
 use crate::failure::Failure;
 
+/// The topic configs whose values name other topics.
+pub(super) const TOPIC_REFERENCES: [&str; 2] =
+    ["view.source", "produce.errors.deadletterqueue.topic.name"];
+
 type Section<T> = Option<Vec<Spanned<T>>>;
 
 #[derive(Deserialize)]

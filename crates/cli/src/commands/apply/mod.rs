@@ -3,6 +3,7 @@
 mod acls;
 mod change;
 mod file;
+mod in_use;
 mod plan;
 mod state;
 
@@ -57,7 +58,13 @@ pub(crate) async fn execute(session: &mut Session, args: ApplyArgs) -> Result<()
     };
     let unchanged = |failure: Failure| failure.why("nothing was changed");
     let file = read(path).map_err(|cause| unchanged(Failure::new(format!("{path}: {cause}"))))?;
-    let state = State::read(&session.client, Some(&file)).await?;
+    let mut state = State::read(&session.client, Some(&file)).await?;
+    if args.prune.contains(&Kind::Topics) {
+        in_use::spare_topics(session, &file, &mut state).await;
+    }
+    if args.prune.contains(&Kind::Users) {
+        in_use::spare_own_user(session, &file, &mut state);
+    }
     let steps = plan::plan(&file, &state, &args.prune, &mut session.out).map_err(unchanged)?;
     for step in &steps {
         step.run(session, true).await.map_err(unchanged)?;

@@ -10,7 +10,7 @@ use thalweg_model::acl::Permission;
 use super::Kind;
 use super::acls::Acl;
 use super::change::{Change, NewTopic, Step};
-use super::file::{File, Topic, invalid};
+use super::file::{File, TOPIC_REFERENCES, Topic, invalid};
 use super::state::{State, is_managed};
 use crate::commands::quantity::in_unit_of;
 use crate::commands::quota::{self, EntityArgs};
@@ -110,8 +110,9 @@ impl Planner<'_> {
             return Err(invalid(entry, "this topic is listed twice"));
         }
         for entry in entries {
-            let keys = ["view.source", "produce.errors.deadletterqueue.topic.name"];
-            let mut named = keys.iter().filter_map(|key| entry.value.configs.get(*key));
+            let mut named = TOPIC_REFERENCES
+                .iter()
+                .filter_map(|key| entry.value.configs.get(*key));
             let awaits_topic = named.any(|it| listed.contains(it) && !existing.contains_key(it));
             self.topic(entry, awaits_topic, out)?;
         }

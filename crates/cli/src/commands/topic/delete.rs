@@ -25,8 +25,10 @@ pub(crate) struct DeleteArgs {
 }
 
 pub(crate) async fn execute(session: &mut Session, args: &DeleteArgs) -> Result<(), Failure> {
-    for warning in super::jobs::warnings(&session.client, &args.names).await {
-        session.out.notice(warning);
+    for (job, topic) in super::jobs::uses(&session.client, &args.names).await {
+        session.out.notice(format!(
+            "warning: {job} uses topic '{topic}', and may fail without it"
+        ));
     }
     let prompt = format!(
         "Delete {} with all records? It cannot be undone.",

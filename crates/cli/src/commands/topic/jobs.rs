@@ -30,9 +30,10 @@ impl Report {
     }
 }
 
-/// Returns a warning for each job that uses one of the topics, in the pools that the user may read.
-pub(super) async fn warnings(client: &Arc<Client>, topics: &[String]) -> BTreeSet<String> {
-    let mut warnings = BTreeSet::new();
+/// Returns each job, in words, with each of the topics that it uses. It searches the pools that the
+/// user may read.
+pub(crate) async fn uses(client: &Arc<Client>, topics: &[String]) -> BTreeSet<(String, String)> {
+    let mut uses = BTreeSet::new();
     let search = async {
         let all = client.all_topics().await.unwrap_or_default();
         let exists = |name: &str| all.iter().any(|it| it.name == name);
@@ -53,15 +54,13 @@ pub(super) async fn warnings(client: &Arc<Client>, topics: &[String]) -> BTreeSe
                 let place = (!pool.is_default()).then(|| format!(" of pool '{pool}'"));
                 let place = place.unwrap_or_default();
                 for topic in topics.iter().filter(|it| exists(it) && report.uses(it)) {
-                    warnings.insert(format!(
-                        "warning: job '{job}'{place} uses topic '{topic}', and may fail without it"
-                    ));
+                    uses.insert((format!("job '{job}'{place}"), topic.clone()));
                 }
             }
         }
     };
     tokio::time::timeout(TIMEOUT, search).await.ok();
-    warnings
+    uses
 }
 
 /// Returns the last value of each key, which is empty for a tombstone.

@@ -5,7 +5,7 @@ mod create;
 mod delete;
 mod delete_records;
 mod describe;
-mod jobs;
+pub(super) mod jobs;
 mod list;
 
 use clap::{Args, Subcommand};
