@@ -71,14 +71,15 @@ impl Cluster {
 
     /// Counts this node's replicas that a live leader does not have in sync, until there have once
     /// been none. Until then, stopping another node could stop writes. Partitions without a leader
-    /// do not count, so nodes that start together do not wait for each other.
+    /// do not count, so nodes that start together do not wait for each other. Nor do replicas that a
+    /// reassignment is adding, which can take hours.
     fn replicas_behind_since_start(&self) -> usize {
         if self.has_caught_up.get() {
             return 0;
         }
         let (image, own) = (self.image(), self.broker);
-        let assigned =
-            stored_partitions(&image).filter(|(_, it)| it.brokers().any(|node| node == own));
+        let assigned = stored_partitions(&image)
+            .filter(|(_, it)| it.settled_replicas().iter().any(|it| it.broker == own));
         let leaders = assigned.filter_map(|(id, _)| self.leadership(id));
         let behind = leaders
             .filter(|it| self.is_live(it.broker) && !it.in_sync.contains(&own))

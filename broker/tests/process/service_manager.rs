@@ -9,7 +9,7 @@ use crate::certificates::{await_log, file};
 use crate::commands::cli;
 use crate::harness::{Broker, batch, eventually, next_port};
 use crate::metrics::http_request;
-use crate::moves::create_on;
+use crate::moves::{create_on, partition, reassign};
 use crate::trio::TestCluster;
 
 #[test]
@@ -75,10 +75,10 @@ fn the_two_files_of_a_tls_secret_are_reloaded() {
     }
 }
 
-#[test]
-fn an_empty_node_is_ready_only_when_its_replicas_have_caught_up() {
-    let mut nodes = TestCluster::start("controller.quorum.voters", |id| format!("{id}@"));
-    create_on(&nodes, "t", &[1, 2, 3]);
+/// Three nodes, and a topic on these of them that takes long to copy.
+fn with_throttled_topic(brokers: &[i32]) -> TestCluster {
+    let nodes = TestCluster::start("controller.quorum.voters", |id| format!("{id}@"));
+    create_on(&nodes, "t", brokers);
     let records = batch(&[vec![b'x'; 500_000]], None);
     for _ in 0..20 {
         let produce = || {
@@ -93,15 +93,33 @@ fn an_empty_node_is_ready_only_when_its_replicas_have_caught_up() {
         nodes.node(0),
         "topic alter t --set leader.replication.throttled.replicas=*",
     );
-    let throttle = |nodes: &TestCluster, rate| {
-        for id in 1..=2 {
-            cli(
-                nodes.node(0),
-                &format!("config set broker {id} leader.replication.throttled.rate={rate}"),
-            );
-        }
-    };
     throttle(&nodes, 100_000);
+    nodes
+}
+
+fn throttle(nodes: &TestCluster, rate: u32) {
+    for id in 1..=2 {
+        cli(
+            nodes.node(0),
+            &format!("config set broker {id} leader.replication.throttled.rate={rate}"),
+        );
+    }
+}
+
+#[test]
+fn a_node_is_ready_while_a_partition_moves_to_it() {
+    let nodes = with_throttled_topic(&[1]);
+    assert!(eventually(|| reassign(&nodes, Some(&[1, 3])) == Some(0)));
+    let probe = "GET /readyz HTTP/1.1\r\nConnection: close\r\n\r\n";
+    assert!(eventually(
+        || http_request(nodes.node(2), probe).contains(" 200 ")
+    ));
+    assert_eq!(partition(&nodes).unwrap().isr_nodes, [1]);
+}
+
+#[test]
+fn an_empty_node_is_ready_only_when_its_replicas_have_caught_up() {
+    let mut nodes = with_throttled_topic(&[1, 2, 3]);
     nodes.lose_disks(&[2]);
     nodes.start_missing();
 
