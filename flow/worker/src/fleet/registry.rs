@@ -176,10 +176,14 @@ impl Report {
 
     /// Whether a worker is running the job.
     pub(crate) fn is_active(&self) -> bool {
+        self.claims_to_run() && self.is_recent()
+    }
+
+    pub(super) fn claims_to_run(&self) -> bool {
         matches!(
             self.status.phase,
             Phase::Starting | Phase::Restoring | Phase::Running
-        ) && self.is_recent()
+        )
     }
 
     /// Whether a worker still reports the job.

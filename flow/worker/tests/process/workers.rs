@@ -227,3 +227,29 @@ fn explain_recognizes_the_cluster_of_a_deployed_job_by_another_address() {
     let (plan, _) = explained.split_once("Takeover from Flink").unwrap();
     assert!(plan.trim_end().ends_with("exactly once"));
 }
+
+#[test]
+fn a_job_counts_its_killed_workers_but_not_one_that_was_stopped() {
+    let broker = Broker::start();
+    let (workspace, _totals) = (Workspace::new(&script(&broker)), Totals::new(&broker, 20));
+    let flow = |arguments: &str| workspace.flow(&format!("{arguments} -b {}", broker.address));
+    flow("deploy job.sql").succeeds();
+    for (id, restarts) in [("a", 0), ("b", 1), ("c", 2), ("d", 0)] {
+        let worker = flow(&format!("worker --id {id} --session-timeout 6s"));
+        wait_until("the worker reports", || {
+            let described = flow("describe job -o json").succeeds();
+            serde_json::from_str::<Value>(&described).unwrap()["worker"] == id
+        });
+        let described = flow("describe job -o json").succeeds();
+        let job: Value = serde_json::from_str(&described).unwrap();
+        assert_eq!(job["restarts"], restarts, "{job}");
+        assert_eq!(
+            described.contains("was lost while it ran"),
+            restarts > 0,
+            "{job}"
+        );
+        if id == "c" {
+            worker.stops();
+        }
+    }
+}
