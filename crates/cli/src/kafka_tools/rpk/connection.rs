@@ -33,6 +33,10 @@ pub(super) struct Connection {
 }
 
 impl Connection {
+    pub(super) fn names_registry(&self) -> bool {
+        self.get("registry.hosts").is_some()
+    }
+
     /// Takes the connection flags out of a command line, and returns the other words.
     pub(super) fn split(
         words: &[String],

@@ -73,8 +73,11 @@ async fn execute(words: &[String]) -> Result<(), Failure> {
     };
 
     let mut session = Session::open(&target, request_timeout, module_trial::no_modules)?;
-    let connected = await_broker(&session.client, &mut session.out).await;
-    connected.map_err(|exception| Failure::new(exception.message))?;
+    // A command for the registry may be given no broker.
+    if path.first() != Some(&"registry") || !connection.names_registry() {
+        let connected = await_broker(&session.client, &mut session.out).await;
+        connected.map_err(|exception| Failure::new(exception.message))?;
+    }
 
     let outcome = Box::pin(action.run(&mut session)).await;
     let flushed = session.out.flush().map_err(Failure::from);
