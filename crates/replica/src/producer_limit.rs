@@ -15,8 +15,8 @@ use std::time::Duration;
 use thalweg_log::GroupId;
 use thalweg_log::disk::{Disk, Thresholds};
 use thalweg_log::producers::ProducerStates;
-use thalweg_model::Tick;
 use thalweg_model::batch::ProducerStamp;
+use thalweg_model::{ProducerId, Tick};
 
 use crate::Shard;
 
@@ -28,6 +28,9 @@ const SWEPT_STATES_MAX: usize = 50_000;
 
 /// For how many checks after a refusal later batches of that producer may still arrive.
 const REFUSAL_CHECKS: u8 = 5;
+
+/// Refusals that are remembered one by one.
+const REFUSALS_MAX: usize = 50_000;
 
 /// The producer states of a shard, for metrics and logs.
 #[doc(hidden)]
@@ -52,8 +55,9 @@ pub(crate) struct ProducerLimit {
     reserve: usize,
     /// The position among the replicas at which the search for idle producers goes on.
     sweep_from: usize,
-    /// The partitions that have refused a producer lately, with their remaining checks.
-    refusing: BTreeMap<GroupId, u8>,
+    /// The first refused sequence of each producer, with its remaining checks. An entry without a
+    /// producer has sequence 0, and stands for those beyond [`REFUSALS_MAX`].
+    refusing: BTreeMap<(GroupId, Option<ProducerId>), (i32, u8)>,
 }
 
 impl ProducerLimit {
@@ -71,11 +75,18 @@ impl ProducerLimit {
         let is_full =
             self.totals.states >= thresholds.producers_max && producers.len() > self.reserve;
         if is_full {
-            self.refusing.insert(group, REFUSAL_CHECKS);
+            let id = (self.refusing.len() < REFUSALS_MAX).then_some(batch.id);
+            let sequence = id.map_or(0, |_| batch.base_sequence);
+            let refused = self.refusing.entry((group, id)).or_insert((sequence, 0));
+            *refused = (refused.0.min(sequence), REFUSAL_CHECKS);
         }
         // An unknown producer may begin with any sequence, so its second batch could overtake a
         // refused first one.
-        if is_full || batch.base_sequence != 0 && self.refusing.contains_key(&group) {
+        let overtakes = |id| {
+            let refused = self.refusing.get(&(group, id));
+            refused.is_some_and(|&(first, _)| first < batch.base_sequence)
+        };
+        if is_full || overtakes(Some(batch.id)) || overtakes(None) {
             self.totals.refused += 1;
             return false;
         }
@@ -109,7 +120,7 @@ impl<D: Disk> Shard<D> {
         let (limit, thresholds) = (&mut self.producer_limit, self.disk.thresholds());
         let partitions = self.replicas.len();
         limit.reserve = thresholds.producers_max / 4 / partitions.max(1);
-        limit.refusing.retain(|_, checks| {
+        limit.refusing.retain(|_, (_, checks)| {
             *checks -= 1;
             *checks > 0
         });

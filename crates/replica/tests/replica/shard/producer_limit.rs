@@ -83,10 +83,6 @@ fn new_producers_wait_until_idle_ones_are_evicted() {
         (4, 38, 2)
     );
 
-    for second in 301..306 {
-        node.shard
-            .limit_producers(NOW.tick.after_ms(second * 1_000));
-    }
     assert_eq!(
         write(&mut node, busy, 3, 1),
         Ok(43),
