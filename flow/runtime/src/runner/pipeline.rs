@@ -560,6 +560,12 @@ impl<'a> Pipeline<'a> {
     /// Reports whether the results are complete. A replay shares `control` with the running version.
     fn publish(&self, control: &Control, is_committed: bool) {
         if self.goal.is_none() {
+            // The error comes first, or a view that it has left empty would pass for complete.
+            if let Some(error) = self.engine.blocking_error() {
+                control.status.send_if_modified(|status| {
+                    status.phase == Phase::Running && status.error.replace(error).is_none()
+                });
+            }
             self.boundaries
                 .publish(control, self.committer.opened_at, is_committed);
         }

@@ -183,6 +183,20 @@ fn the_tables_of_an_earlier_release_get_their_definitions_although_no_job_runs()
 }
 
 #[test]
+fn a_new_view_whose_query_fails_has_a_notice_from_its_first_read() {
+    let cluster = Cluster::start("");
+    cluster.psql(PAYMENTS).succeeds();
+    let mut creation = cluster.psql(
+        "CREATE MATERIALIZED VIEW broken AS SELECT shop, 10 / (count(*) - 1) AS v FROM payments GROUP BY shop",
+    );
+    assert_eq!(creation.exit_code(), Some(0));
+    assert!(creation.stderr().contains("division by zero"));
+    let mut query = cluster.psql("SELECT * FROM broken");
+    assert_eq!(query.exit_code(), Some(0));
+    assert!(query.stderr().contains("job 'broken'"));
+}
+
+#[test]
 fn an_idle_window_says_what_it_waits_for() {
     let cluster = Cluster::start("");
     cluster.broker.produce("clicks", &[r#"{"n":1}"#]);
