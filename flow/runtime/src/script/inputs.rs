@@ -37,6 +37,11 @@ fn widened(old: &DataType, new: &DataType) -> DataType {
     }
 }
 
+/// Whether both are integers or both are decimals, and `new` holds more values.
+fn has_more_digits(old: &DataType, new: &DataType) -> bool {
+    new.digits().is_some() && old.is_integer() == new.is_integer() && widened(old, new) != *old
+}
+
 fn column<'a>(table: &'a Table, name: &str) -> Option<&'a Column> {
     table.columns.iter().find(|it| it.name == name)
 }
@@ -49,12 +54,14 @@ fn key(table: &Table) -> std::collections::BTreeSet<&str> {
         .collect()
 }
 
-/// Returns the new declaration of a table, if a source that has the `stored` one needs it.
+/// Returns the new declaration of a table, if a source that has the `stored` one needs it. With
+/// `keeps_width`, more digits alone are no reason.
 fn redeclared(
     source: &Source,
     stored: &str,
     now: &Current,
     has_source_types: bool,
+    keeps_width: bool,
 ) -> Option<String> {
     let (old, mut table) = (&source.table, now.table.clone());
     let has_reader_schema = table
@@ -133,6 +140,7 @@ fn redeclared(
         let is_used = need.any() || key(old).contains(&*was.name);
         match column(&new.table, &was.name) {
             None => is_used && now.is_declared,
+            Some(it) if keeps_width && has_more_digits(&was.data_type, &it.data_type) => false,
             // Avro resolves the types of all columns.
             Some(it) if now.is_declared => {
                 (it.data_type != was.data_type && (is_used || is_avro))
@@ -164,7 +172,9 @@ impl Script {
         live: &LiveCatalog,
         error: Option<&str>,
     ) -> Result<Option<Self>> {
-        self.with_inputs(job, |schema, name, stored| {
+        // The error of an outage names no record.
+        let must_widen = error.is_some_and(|it| it.is_empty() || it.contains(" offset "));
+        self.with_inputs(job, must_widen, |schema, name, stored| {
             if error.is_none() && stored.contains(ROW_PER_RECORD) {
                 return Ok(None);
             }
@@ -184,7 +194,7 @@ impl Script {
         writer: &Job,
         cluster: &ClusterConfig,
     ) -> Result<Option<Self>> {
-        self.with_inputs(job, |_, name, _| {
+        self.with_inputs(job, true, |_, name, _| {
             let mut tables = writer.plan.sinks.iter().map(|it| &it.table);
             let Some(table) = tables.find(|it| it.name == name && kafka::is_kafka(it)) else {
                 return Ok(None);
@@ -205,6 +215,7 @@ impl Script {
     fn with_inputs(
         &self,
         job: &Job,
+        must_widen: bool,
         find: impl Fn(Option<&str>, &str, &str) -> Result<Option<Current>>,
     ) -> Result<Option<Self>> {
         let mut script = self.clone();
@@ -221,6 +232,8 @@ impl Script {
             let Some(now) = find(Some(schema).filter(|it| !it.is_empty()), name, stored)? else {
                 continue;
             };
+            // The consumers of a job of release 0.5.0 keep their topic while its values fit.
+            let keeps_width = !has_source_types && !must_widen && schema == flow_sql::TYPED_SCHEMA;
             // A name that has come to mean another topic, or the records of a table, is not followed.
             let is_same = |it: &&Source| {
                 ["topic", ROW_PER_RECORD]
@@ -233,7 +246,7 @@ impl Script {
                     .sources
                     .iter()
                     .filter(is_same)
-                    .find_map(|it| redeclared(it, stored, &now, has_source_types))
+                    .find_map(|it| redeclared(it, stored, &now, has_source_types, keeps_width))
             {
                 *stored = text;
             }
@@ -256,6 +269,31 @@ impl Script {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_job_that_keeps_its_width_follows_only_other_kinds_of_type() {
+        let script = "CREATE TABLE t (n INT) WITH ('connector' = 'datagen');
+            CREATE TABLE u (n INT) WITH ('connector' = 'blackhole');
+            INSERT INTO u SELECT n FROM t";
+        let plan = flow_sql::plan(script, flow_model::Zone::UTC, &crate::script::BuiltIn).unwrap();
+        for (data_type, keeps_width, follows) in [
+            (DataType::BigInt, false, true),
+            (DataType::BigInt, true, false),
+            (DataType::Decimal(20, 2), true, true),
+            (DataType::Double, true, true),
+            (DataType::String, true, true),
+        ] {
+            let mut now = Current {
+                table: plan.sources[0].table.clone(),
+                source_types: std::collections::BTreeMap::new(),
+                watermark: None,
+                is_declared: true,
+            };
+            now.table.columns[0].data_type = data_type;
+            let text = redeclared(&plan.sources[0], "", &now, false, keeps_width);
+            assert_eq!(text.is_some(), follows, "{}", now.declaration());
+        }
+    }
 
     #[test]
     fn an_inferred_type_only_becomes_a_wider_number() {
