@@ -118,6 +118,15 @@ impl Dependents {
                 }
             };
             for (reader, deployment) in others.extract_if(.., |it| objection(&it.0).is_some()) {
+                // Each view of a cycle would make the next one start over, without end.
+                let (inputs, sinks) = (job.input_topics(cluster), reader.plan.sinks.iter());
+                let mut outputs = sinks.filter_map(|it| it.table.options.get("topic"));
+                if starts_over && let Some(topic) = outputs.find(|it| inputs.contains(*it)) {
+                    found.obstacle = Some(format!(
+                        "it would read `{topic}`, which is computed from its own table; choose another name"
+                    ));
+                    return Ok(found);
+                }
                 let script = deployment
                     .script
                     .with_inputs_of(&reader, &writer, cluster)?;

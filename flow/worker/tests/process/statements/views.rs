@@ -44,6 +44,9 @@ fn a_replaced_view_rebuilds_the_views_on_top_and_cascade_drops_them() {
         .psql("CREATE OR REPLACE MATERIALIZED VIEW net AS SELECT shop FROM payments")
         .fails_with("job 'total' depends on column `v`");
     cluster
+        .psql("CREATE OR REPLACE MATERIALIZED VIEW net AS SELECT n, sum(v) AS v FROM twice GROUP BY n")
+        .fails_with("`twice`, which is computed from its own table");
+    cluster
         .psql("INSERT INTO payments VALUES ('east', 4)")
         .succeeds();
     cluster.becomes("SELECT * FROM twice", "1255.000|4\n");
