@@ -14,12 +14,19 @@ use crate::state::lineage::{Lineage, Origins};
 /// topic has all its rows, so the records of the old one are no loss.
 pub(super) async fn start_anew(lineage: &mut Lineage, client: &Arc<Client>) -> Result<bool> {
     let (_, tables) = catalog::readable(client).await?;
+    let mut actual_ids = BTreeMap::<String, String>::new();
+    for topic in client.metadata(None, false).await?.topics {
+        let name = topic.name.map(String::from).unwrap_or_default();
+        actual_ids.insert(name, topic.topic_id.to_string());
+    }
     let results = tables
         .iter()
         .filter(|it| !it.is_standalone)
         .map(|it| &it.published);
-    let ids =
+    let mut ids =
         BTreeMap::from_iter(results.filter_map(|it| it.topic().zip(it.own_topic_id.as_ref())));
+    // Any producer can have stored a definition, so only the brokers know whether a topic is new.
+    ids.retain(|topic, id| actual_ids.get(*topic) == Some(*id));
     let mut has_any = false;
     for source in lineage.sources.values_mut().filter(|it| it.index.is_some()) {
         let id = match Vec::from_iter(source.names())[..] {

@@ -132,6 +132,29 @@ fn records_that_were_set_aside_have_a_notice_after_a_restart_and_down_the_chain(
 }
 
 #[test]
+fn a_definition_with_a_wrong_topic_id_makes_no_view_start_over() {
+    let cluster = Cluster::start("");
+    cluster
+        .psql(&format!("{PAYMENTS}; CREATE TABLE {REVENUE}"))
+        .succeeds();
+    cluster.view("total", "SELECT sum(cents) AS v FROM revenue");
+    let client = &cluster.broker.client;
+    cluster.broker.runtime.block_on(async {
+        let mut entries = client.table_entries(Some("revenue")).await.unwrap();
+        let text = entries
+            .get_mut("revenue")
+            .unwrap()
+            .get_mut(DEFINITION)
+            .unwrap();
+        assert!(text.contains("own_topic_id"));
+        *text = text.replace(r#""own_topic_id":""#, r#""own_topic_id":"x"#);
+        client.set_table_entries(&entries).await.unwrap();
+        let is_replaced = flow_runtime::change::has_replaced_input(client, "total");
+        assert!(!is_replaced.await.unwrap());
+    });
+}
+
+#[test]
 fn the_tables_of_an_earlier_release_get_their_definitions_although_no_job_runs() {
     let cluster = Cluster::start("");
     cluster
