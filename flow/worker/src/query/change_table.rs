@@ -84,7 +84,7 @@ impl LocalCopy {
             table: table.clone(),
             columns,
             rows: Arc::new(store.new_set()),
-            reader: ChangeReader::new(table, &needs)?,
+            reader: ChangeReader::new(table, &needs)?.awaiting_corrections(),
             applied,
             used: used_partitions(extent),
             truncation,
@@ -240,7 +240,7 @@ impl ChangeTable {
                 copy.newest_truncation = copy.newest_truncation.max(found);
             }
             if copy.newest_truncation <= copy.truncation {
-                return Ok(());
+                return copy.reader.check_rows();
             }
             *copy = new_copy(copy.newest_truncation)?;
         }

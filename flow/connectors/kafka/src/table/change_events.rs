@@ -226,6 +226,16 @@ pub struct Changes {
 /// A reader follows at most this many former keys. One that is never deleted is proof enough.
 const FORMER_KEYS_MAX: usize = 100_000;
 
+/// A reader fails at once if more rows than this are bad at the same time.
+const BAD_ROWS_MAX: usize = 100_000;
+
+/// Returns the key of a record, if it has exactly these columns.
+fn key_of_row<'a>(record: &Record<'a>, names: &[String]) -> Option<&'a [u8]> {
+    let own = key_columns(record.key?)?;
+    let is_same = own.len() == names.len() && names.iter().all(|it| own.contains(it));
+    record.key.filter(|_| is_same && !names.is_empty())
+}
+
 /// Reads the events of a Debezium topic outside a job.
 pub struct ChangeReader {
     decoder: RecordDecoder,
@@ -233,6 +243,8 @@ pub struct ChangeReader {
     key_names: Vec<String>,
     /// The hashes of the record keys of some current rows that lack a column of the table's key.
     former_keys: BTreeSet<u32>,
+    /// The errors of the rows that a later record may still correct, by partition and record key.
+    bad_rows: Option<BTreeMap<(i32, Vec<u8>), String>>,
 }
 
 impl ChangeReader {
@@ -252,7 +264,58 @@ impl ChangeReader {
                     .map(|at| table.columns[*at].name.clone()),
             ),
             former_keys: BTreeSet::new(),
+            bad_rows: None,
         })
+    }
+
+    /// Makes it read past a bad row. The caller has to [check](Self::check_rows) for those at the end.
+    #[doc(hidden)]
+    pub fn awaiting_corrections(mut self) -> Self {
+        self.bad_rows = Some(BTreeMap::new());
+        self
+    }
+
+    /// Fails if a bad row has been neither replaced nor deleted.
+    #[doc(hidden)]
+    pub fn check_rows(&self) -> Result<()> {
+        match self.bad_rows.iter().flatten().next() {
+            Some((_, cause)) => Err(cause.clone().into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Takes the rejected records that name their rows, and forgets those that others supersede.
+    fn note_bad_rows(
+        &mut self,
+        partition: &TopicPartition,
+        entries: &[Entry<'_>],
+        decoded: &mut Decoded,
+    ) {
+        let Some(bad_rows) = &mut self.bad_rows else {
+            return;
+        };
+        if bad_rows.is_empty() && decoded.rejected.is_empty() {
+            return;
+        }
+        let mut rejected = BTreeMap::from_iter(std::mem::take(&mut decoded.rejected));
+        for (record, _) in entries {
+            let (index, offset) = (partition.partition, record.offset.value());
+            if let Some(cause) = rejected.remove(&offset) {
+                match key_of_row(record, &self.key_names) {
+                    Some(key) if bad_rows.len() < BAD_ROWS_MAX => {
+                        let error = format!("{partition}, offset {offset}: {cause}");
+                        bad_rows.insert((index, key.to_vec()), error);
+                    }
+                    Some(_) | None => decoded.rejected.push((offset, cause)),
+                }
+            } else if decoded.truncations.contains(&offset) {
+                bad_rows.retain(|place, _| place.0 != index);
+            } else if let Some(key) = record.key
+                && decoded.offsets.binary_search(&offset).is_ok()
+            {
+                bad_rows.remove(&(index, key.to_vec()));
+            }
+        }
     }
 
     /// Whether rows are left that the table's key cannot tell apart, as after its column was renamed.
@@ -298,7 +361,15 @@ impl ChangeReader {
         let (partition, mut changes) = (&fetched.partition, Changes::default());
         for_each_batch(fetched, |entries| {
             let mut decoded = self.decoder.decode(partition, &entries)?;
+            if self.bad_rows.is_some() {
+                let names = &self.key_names;
+                self.decoder
+                    .retry_updates(partition, &entries, &mut decoded, |it| {
+                        key_of_row(it, names).is_some()
+                    })?;
+            }
             self.events.complete(partition, &entries, &mut decoded)?;
+            self.note_bad_rows(partition, &entries, &mut decoded);
             for (offset, outcome) in &decoded.tolerated {
                 if let Outcome::Skipped(cause) = outcome {
                     decoded.rejected.push((*offset, cause.to_string()));

@@ -1,11 +1,13 @@
 //! From Kafka records to rows.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use flow_connector_api::table::spread;
 use flow_format::change_event::is_truncation;
 use flow_format::{Decoder, Fault, HeaderIds, Outcome, RecordError, TextDecoder, text_or_hex};
 use flow_model::{Kind, Need, Row, Value};
+use serde_json::value::RawValue;
 use thalweg_client::TopicPartition;
 use thalweg_model::batch::{BatchHeader, Record, TimestampType};
 
@@ -182,6 +184,35 @@ impl RecordDecoder {
         Ok(decoded)
     }
 
+    /// Reads rejected updates again as insertions, if the caller `needs_no_old_row` of them. The
+    /// update that corrects a bad value still has that value in its old row.
+    pub(super) fn retry_updates(
+        &mut self,
+        partition: &TopicPartition,
+        entries: &[Entry<'_>],
+        decoded: &mut Decoded,
+        needs_no_old_row: impl Fn(&Record<'_>) -> bool,
+    ) -> Result<(), RecordError> {
+        for (offset, cause) in std::mem::take(&mut decoded.rejected) {
+            let (record, batch) =
+                entries[entries.partition_point(|it| it.0.offset.value() < offset)];
+            let value = record.value.filter(|_| needs_no_old_row(&record));
+            let Some(value) = value.and_then(as_insertion) else {
+                decoded.rejected.push((offset, cause));
+                continue;
+            };
+            let insertion = Record {
+                value: Some(value.as_slice()),
+                ..record
+            };
+            let again = self.decode(partition, &[(insertion, batch)])?;
+            decoded.insert(offset, again.rows);
+            decoded.rejected.extend(again.rejected);
+            decoded.tolerated.extend(again.tolerated);
+        }
+        Ok(())
+    }
+
     fn decode_record(
         &mut self,
         partition: &TopicPartition,
@@ -247,6 +278,17 @@ impl RecordDecoder {
         }
         Ok(outcome)
     }
+}
+
+/// Returns the insertion of the new row, if the event is an update in JSON without a wrapper.
+fn as_insertion(event: &[u8]) -> Option<Vec<u8>> {
+    let mut members: BTreeMap<String, &RawValue> = serde_json::from_slice(event).ok()?;
+    let creation: &RawValue = serde_json::from_str(r#""c""#).ok()?;
+    if members.insert("op".to_owned(), creation)?.get() != r#""u""# {
+        return None;
+    }
+    members.insert("before".to_owned(), RawValue::NULL);
+    serde_json::to_vec(&members).ok()
 }
 
 /// The header that names the schema of a record's key or value.

@@ -421,6 +421,10 @@ impl KafkaSource {
                 self.check_old_rows(index, &entries, &decoded.rows, &decoded.offsets)?;
             }
             if let Some(events) = &mut self.change_events {
+                let end = self.current_rows.as_ref().map_or(0, |it| it.end(index));
+                self.decoders[0].retry_updates(&partition, &entries, &mut decoded, |it| {
+                    it.offset.value() < end
+                })?;
                 events.complete(&partition, &entries, &mut decoded)?;
             }
             if let Some(current) = &self.current_rows {

@@ -113,3 +113,34 @@ fn captured_values_keep_their_meaning_in_queries_and_views() {
     await_views();
     wait_until("the notice is gone", || !is_told());
 }
+
+#[test]
+fn a_value_that_no_longer_exists_stops_neither_a_query_nor_a_new_view() {
+    let cluster = Cluster::start("");
+    let server = Postgres::start(
+        "CREATE TABLE t (id int PRIMARY KEY, n numeric(6, 2));
+         INSERT INTO t VALUES (1, 'NaN'), (2, 'NaN'), (3, 1.25)",
+    );
+    let source = format!(
+        "meta: {{name: shop, type: postgres-source, topic: shop}}\n\
+         postgres: {{url: '{}', tables: [t], topic-per-table: true}}",
+        server.url("postgres")
+    );
+    cluster.workspace.write("shop.yaml", &source);
+    cluster.flow("deploy shop.yaml").succeeds();
+    cluster.becomes(&format!("{CAPTURED} SELECT count(*) FROM t"), "3\n");
+    let total = format!("{CAPTURED} SELECT sum(n) AS v, count(*) AS c FROM t");
+    cluster.psql(&total).fails_with("is not a valid DECIMAL");
+
+    let theirs = server.connect("postgres");
+    theirs.sql("UPDATE t SET n = 2.5 WHERE id = 1; DELETE FROM t WHERE id = 2");
+    cluster.becomes(&total, "3.75|2\n");
+    cluster
+        .psql(&format!("CREATE MATERIALIZED VIEW total AS {total}"))
+        .succeeds();
+    cluster.becomes("SELECT * FROM total", "3.75|2\n");
+
+    theirs.sql("ALTER TABLE t ALTER n TYPE int");
+    cluster.becomes(&total, "4|2\n");
+    cluster.becomes("SELECT * FROM total", "4|2\n");
+}
