@@ -161,6 +161,7 @@ impl Report {
     }
 
     /// Whether the job is known to write a topic.
+    #[cfg(feature = "query")]
     pub(crate) fn writes(&self, topic: &str) -> bool {
         let matches = |name: &String| {
             name == topic
