@@ -186,17 +186,24 @@ fn a_result_table_is_computed_again_and_takes_a_wider_type() {
     rig.broker
         .produce("events", &[r#"{"k":1,"n":0.5}"#, r#"{"k":2,"n":0.5}"#]);
     rig.run("").fails_with("declare a table with a wider type");
-    rig.workspace.write(
-        "job.sql",
-        rig.broker.table(
+    let declare = |kind: &str| {
+        let source = rig.broker.table(
             "events",
-            "k BIGINT, n DOUBLE",
+            &format!("k BIGINT, n {kind}"),
             &format!("{EARLIEST}{BOUNDED}"),
-        ) + create,
-    );
+        );
+        rig.workspace.write("job.sql", source + create);
+    };
+    declare("DOUBLE");
+    rig.run("").succeeds();
+    assert_eq!(rig.totals(), "1=10.5 2=20.5");
+
+    // A decimal cannot hold every stored double.
+    declare("DECIMAL(10, 1)");
+    rig.broker.produce("events", &[LATER]);
     rig.run("").fails_with("--reset creates the table again");
     rig.run("--reset").succeeds();
-    assert_eq!(rig.totals(), "1=10.5 2=20.5");
+    assert_eq!(rig.totals(), "1=15.5 2=20.5");
 }
 
 #[test]
