@@ -36,6 +36,8 @@ const IDLE_TICK: Duration = Duration::from_millis(500);
 /// The pause before a failed job runs again. By then a worker that was fenced has learned that the
 /// job is no longer its own.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
+/// How long a deleted job may take to close its store. After that the store stays until a restart.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the tables without a running job are checked.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Reports that wait for the brokers. When the queue is full, a job is reported later.
@@ -144,13 +146,13 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
         reports,
     };
 
-    let copies = worker.copies.subscribe();
+    let snapshots = worker.config.metrics.subscribe();
     let following = follow(
         jobs,
         server,
         &deployments,
         &runnable,
-        copies,
+        snapshots,
         &state_directory,
     );
     tokio::pin!(shutdown, following);
@@ -222,14 +224,17 @@ async fn follow(
     mut server: requests::Server,
     deployments: &watch::Sender<Deployments>,
     runnable: &watch::Sender<Runnable>,
-    mut copies: watch::Receiver<Copies>,
+    mut snapshots: watch::Receiver<Snapshot>,
     state_directory: &Path,
 ) -> Error {
     loop {
         server.update(&jobs);
         for name in std::mem::take(&mut jobs.removed) {
-            // `delete` waits for the job to close its store, but not for a standby.
-            drop(copies.wait_for(|copies| !copies.contains_key(&name)).await);
+            // `delete` waits neither for a standby nor for a task that has not reported yet.
+            let is_closed = |now: &Snapshot| {
+                now.jobs.iter().all(|it| it.0 != name) && now.standbys.iter().all(|it| it.0 != name)
+            };
+            drop(timeout(CLOSE_TIMEOUT, snapshots.wait_for(is_closed)).await);
             remove_local_state(state_directory, &name).await;
         }
         match jobs.advance().await {
