@@ -332,11 +332,6 @@ impl Group {
         others.map(|(_, progress)| LogIndex(progress.matched)).min()
     }
 
-    #[doc(hidden)]
-    pub fn held_by_others(&self) -> Option<LogIndex> {
-        self.min_active_match()
-    }
-
     /// The membership to store, with the index of the entry that set it.
     #[must_use]
     pub fn stored_membership(&self) -> (LogIndex, &Membership) {

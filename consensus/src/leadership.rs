@@ -20,11 +20,6 @@ impl Group {
         }
     }
 
-    #[doc(hidden)]
-    pub fn end_trust(&mut self) {
-        self.forget_leader();
-    }
-
     /// Whether the current leader is requesting votes, which shows that it no longer leads.
     pub(crate) fn is_vote_request_from_leader(&self, message: &Message) -> bool {
         let is_vote_request = matches!(
@@ -97,11 +92,6 @@ impl Group {
         self.node.ping();
     }
 
-    #[doc(hidden)]
-    pub fn tell_all(&mut self) {
-        self.broadcast_heartbeat();
-    }
-
     /// Transfers leadership to another voter. Nothing can be proposed until that completes or times
     /// out; see [`Self::is_transferring_leadership`].
     pub fn transfer_leadership(&mut self, to: ReplicaId) {
@@ -123,11 +113,6 @@ impl Group {
         self.node.raft.lead_transferee.is_some()
     }
 
-    #[doc(hidden)]
-    pub fn is_handing_over(&self) -> bool {
-        self.is_transferring_leadership()
-    }
-
     /// The last entry that the leader knows a replica to have.
     #[must_use]
     pub fn matched(&self, replica: ReplicaId) -> LogIndex {
@@ -143,11 +128,6 @@ impl Group {
         matched.sort_unstable_by(|a, b| b.cmp(a));
         let last = count.checked_sub(1).and_then(|at| matched.get(at));
         last.copied().unwrap_or(LogIndex(0))
-    }
-
-    #[doc(hidden)]
-    pub fn held_by(&self, count: usize) -> LogIndex {
-        self.matched_by(count)
     }
 
     /// Whether this replica and the voters for which `is_live` holds form a quorum.
@@ -194,11 +174,6 @@ impl Group {
                 .all(|id| is_down(ReplicaId(id)) || has_all(id))
     }
 
-    #[doc(hidden)]
-    pub fn is_at_rest(&self, is_down: impl Fn(ReplicaId) -> bool) -> bool {
-        self.leader_may_quiesce(is_down)
-    }
-
     /// Whether this follower may stop its election timer, given that its leader has quiesced with
     /// `last` as its last entry.
     #[must_use]
@@ -210,11 +185,6 @@ impl Group {
             && self.term() == term
             && self.last_index() == last
             && self.committed() == last
-    }
-
-    #[doc(hidden)]
-    pub fn may_rest(&self, leader: ReplicaId, term: Term, last: LogIndex) -> bool {
-        self.follower_may_quiesce(leader, term, last)
     }
 
     /// Restarts the election timer after quiescence.

@@ -16,6 +16,7 @@ mod membership_codec;
 mod message;
 mod message_codec;
 mod pacing;
+mod released;
 mod reset;
 mod rollback;
 mod snapshot;

@@ -208,11 +208,6 @@ impl Group {
         self.node.mut_store().prepend_terms(start, terms);
     }
 
-    #[doc(hidden)]
-    pub fn reveal(&mut self, start: (LogIndex, Term), terms: &[(LogIndex, Term)]) {
-        self.prepend_terms(start, terms);
-    }
-
     /// The entry before the first one that the group knows of.
     #[must_use]
     pub fn known_from(&self) -> LogIndex {

@@ -98,11 +98,6 @@ impl LeaderEpochs {
         self.starts.retain(|start| start.start < end);
     }
 
-    #[doc(hidden)]
-    pub fn cut_end(&mut self, end: Offset) {
-        self.truncate_from_end(end);
-    }
-
     /// Advances the log start offset: its epoch now starts there, and earlier epochs are removed.
     pub fn truncate_from_start(&mut self, log_start: Offset) {
         let below = self
@@ -112,11 +107,6 @@ impl LeaderEpochs {
             self.starts.drain(..floor);
             self.starts[0].start = log_start;
         }
-    }
-
-    #[doc(hidden)]
-    pub fn cut_start(&mut self, log_start: Offset) {
-        self.truncate_from_start(log_start);
     }
 
     /// The text of Kafka's `leader-epoch-checkpoint`.

@@ -18,6 +18,7 @@ pub mod manifest;
 pub mod partition;
 mod partition_files;
 pub mod producers;
+mod released;
 mod segment;
 #[doc(hidden)]
 pub mod write_cache;

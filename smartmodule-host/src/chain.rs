@@ -140,9 +140,4 @@ impl Chain {
         });
         points.max().unwrap_or(0)
     }
-
-    #[doc(hidden)]
-    pub fn bad_marks(&self) -> u32 {
-        self.penalty_points()
-    }
 }

@@ -108,11 +108,6 @@ impl Module {
         self.penalty.penalty_points()
     }
 
-    #[doc(hidden)]
-    pub fn bad_marks(&self) -> u32 {
-        self.penalty_points()
-    }
-
     pub(crate) fn penalty(&self) -> &Penalty {
         &self.penalty
     }

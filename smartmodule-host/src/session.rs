@@ -116,11 +116,6 @@ impl Session {
         self.chain.penalty_points()
     }
 
-    #[doc(hidden)]
-    pub fn bad_marks(&self) -> u32 {
-        self.penalty_points()
-    }
-
     /// The look-back required before the next run; `None` if it is done or not needed.
     #[must_use]
     pub fn required_look_back(&self) -> Option<LookBack> {

@@ -248,11 +248,6 @@ impl Connection {
         self.send_oneway_at_most(request, i16::MAX).await
     }
 
-    #[doc(hidden)]
-    pub async fn send_unanswered<R: Request>(&self, request: &R) -> Result<(), ClientError> {
-        self.send_oneway(request).await
-    }
-
     /// As [`Self::send_oneway`], in a version no higher than `version_max`.
     pub(crate) async fn send_oneway_at_most<R: Request>(
         &self,

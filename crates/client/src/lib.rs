@@ -39,6 +39,7 @@ mod producer;
 pub mod providers;
 mod registry;
 mod registry_call;
+mod released;
 mod retry;
 mod router;
 mod security;

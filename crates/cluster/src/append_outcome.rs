@@ -31,9 +31,4 @@ impl AppendOutcome {
             ) => Self::Refused(error),
         }
     }
-
-    #[doc(hidden)]
-    pub fn of_taken(result: Result<Appended, AppendError>) -> Self {
-        Self::from_completion(result)
-    }
 }

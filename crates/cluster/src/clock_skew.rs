@@ -52,11 +52,6 @@ impl ClockSkewMonitor {
             "clock skew: the clock of node {node} is {amount} {direction} this node's. Timestamps and retention use the majority's time; synchronize the clocks"
         ))
     }
-
-    #[doc(hidden)]
-    pub fn hear(&mut self, node: BrokerId, peer_time: Timestamp, now: Now) -> Option<String> {
-        self.observe(node, peer_time, now)
-    }
 }
 
 /// Formats a duration in the largest unit that gives at least about 2.

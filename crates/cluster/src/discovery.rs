@@ -102,11 +102,6 @@ impl Discovery {
         self.refusals.insert(address.to_owned(), reason);
     }
 
-    #[doc(hidden)]
-    pub fn hear(&mut self, address: &str, probe: ProbeResult) {
-        self.record(address, probe);
-    }
-
     /// Forgets an address that no longer responds.
     pub fn forget(&mut self, address: &str) {
         self.refusals.remove(address);

@@ -39,6 +39,7 @@ pub mod quorum_loss;
 pub mod reassignment;
 pub mod rebuild;
 pub mod recovery;
+mod released;
 #[doc(hidden)]
 pub mod remains;
 pub mod rollback;

@@ -411,11 +411,6 @@ impl Answer {
             Some(_) | None => Offset::from_wire(self.applied),
         }
     }
-
-    #[doc(hidden)]
-    pub fn of_controller(&self) -> Option<Offset> {
-        self.controller_offset()
-    }
 }
 
 /// The result of a controller command.

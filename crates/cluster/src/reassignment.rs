@@ -84,11 +84,6 @@ impl Obsolete {
         self.drop_if(shard, |partition, _| partition.topic == topic)
     }
 
-    #[doc(hidden)]
-    pub fn drop_of<D: Disk>(&mut self, shard: &mut Shard<D>, topic: Uuid) -> Vec<TopicPartition> {
-        self.drop_topic(shard, topic)
-    }
-
     fn drop_if<D: Disk>(
         &mut self,
         shard: &mut Shard<D>,

@@ -12,6 +12,7 @@ mod der;
 pub mod jaas;
 pub mod keystore;
 pub mod mapping;
+mod released;
 pub mod sasl;
 pub mod subject;
 pub mod tls;

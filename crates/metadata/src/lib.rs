@@ -12,6 +12,7 @@ pub mod image;
 pub mod limits;
 pub mod quota;
 pub mod record;
+mod released;
 pub mod start;
 pub mod transforms;
 

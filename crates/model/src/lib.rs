@@ -17,6 +17,7 @@ pub mod limits;
 mod offset;
 pub mod properties;
 pub mod random;
+mod released;
 mod time;
 mod topic_name;
 mod uuid;

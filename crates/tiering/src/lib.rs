@@ -6,6 +6,7 @@
 mod garbage;
 mod list;
 pub mod names;
+mod released;
 mod removal;
 mod uploader;
 

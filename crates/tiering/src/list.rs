@@ -53,11 +53,6 @@ impl Object {
             self.copied
         }
     }
-
-    #[doc(hidden)]
-    pub fn youngest(&self) -> Timestamp {
-        self.retention_timestamp()
-    }
 }
 
 impl List {

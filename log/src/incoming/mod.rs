@@ -99,11 +99,6 @@ impl<D: Disk> IncomingLog<D> {
         }
     }
 
-    #[doc(hidden)]
-    pub fn go_on_with(&mut self, state: LogState) {
-        self.retarget(state);
-    }
-
     /// The position to request next; `None` if a write is in flight or nothing is missing.
     #[must_use]
     pub fn next_request(&self) -> Option<FilePosition> {

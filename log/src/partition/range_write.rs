@@ -89,11 +89,6 @@ impl<D: Disk> PartitionLog<D> {
         !self.write_behind.pending.is_empty()
     }
 
-    #[doc(hidden)]
-    pub fn is_stretch_under_way(&self) -> bool {
-        self.is_range_write_in_flight()
-    }
-
     /// Whether an I/O thread may get a write. After a failure, and while file descriptors are
     /// short, only [`Self::write_out`] writes.
     #[doc(hidden)]
@@ -107,11 +102,6 @@ impl<D: Disk> PartitionLog<D> {
     pub fn wants_range_write(&self) -> bool {
         let waiting = self.waiting_bytes();
         waiting > 0 && waiting >= u64::from(self.config.write_behind_bytes)
-    }
-
-    #[doc(hidden)]
-    pub fn wants_stretch(&self) -> bool {
-        self.wants_range_write()
     }
 
     /// Prepares a write of the buffered bytes up to a block boundary; pass its result to
@@ -224,10 +214,5 @@ impl<D: Disk> PartitionLog<D> {
     /// reports any error.
     pub fn range_written(&mut self, _written: RangeWritten) {
         self.collect_writes();
-    }
-
-    #[doc(hidden)]
-    pub fn stretch_written(&mut self, written: RangeWritten) {
-        self.range_written(written);
     }
 }

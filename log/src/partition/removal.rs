@@ -63,11 +63,6 @@ impl<D: Disk> LogRemoval<D> {
         }
     }
 
-    #[doc(hidden)]
-    pub fn doom(self) -> Self {
-        self.mark_for_deletion()
-    }
-
     /// Deletes the directory and returns its path with the result. A missing directory is not an
     /// error.
     pub fn perform(self) -> (PathBuf, io::Result<()>) {

@@ -19,21 +19,11 @@ impl ReplayFilter {
         superseded
     }
 
-    #[doc(hidden)]
-    pub fn replace_append(&mut self, index: LogIndex) -> bool {
-        self.supersedes_append(index)
-    }
-
     /// Records a truncation to `index` and returns whether a later entry truncated further.
     pub fn supersedes_truncation(&mut self, index: LogIndex) -> bool {
         let superseded = self.lowest.is_some_and(|lowest| lowest <= index);
         self.lower_to(index.next());
         superseded
-    }
-
-    #[doc(hidden)]
-    pub fn replace_truncation(&mut self, index: LogIndex) -> bool {
-        self.supersedes_truncation(index)
     }
 
     /// Records a snapshot, which supersedes everything before it, and returns whether a later
@@ -42,11 +32,6 @@ impl ReplayFilter {
         let superseded = self.lowest == Some(LogIndex(0));
         self.lower_to(LogIndex(0));
         superseded
-    }
-
-    #[doc(hidden)]
-    pub fn replace_beginning(&mut self) -> bool {
-        self.supersedes_snapshot()
     }
 
     fn lower_to(&mut self, index: LogIndex) {

@@ -127,11 +127,6 @@ impl Outgoing {
         Self::seal(Kind::Answer, head, payload.unwrap_or_default(), Vec::new())
     }
 
-    #[doc(hidden)]
-    pub fn answering(id: u64, payload: Option<Bytes>) -> Self {
-        Self::response(id, payload)
-    }
-
     fn seal(kind: Kind, mut head: Vec<u8>, payload: Bytes, body: Vec<Bytes>) -> Self {
         let length = |bytes: usize| u32::try_from(bytes).expect("a message is below 4 GiB");
         let body_bytes: usize = body.iter().map(Bytes::len).sum();

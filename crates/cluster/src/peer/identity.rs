@@ -80,11 +80,6 @@ impl Identity {
         self.compare(other, |a, b| a == b || a.succeeds(b) || b.succeeds(a))
     }
 
-    #[doc(hidden)]
-    pub fn may_talk_to(&self, other: &Self) -> Result<(), Mismatch> {
-        self.check_compatible(other)
-    }
-
     fn compare(
         &self,
         other: &Self,

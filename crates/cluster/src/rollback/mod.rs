@@ -338,17 +338,6 @@ impl Guard {
         is_proof
     }
 
-    #[doc(hidden)]
-    pub fn hear<D: Disk>(
-        &mut self,
-        shard: &mut Shard<D>,
-        from: BrokerId,
-        status: Status,
-        now: Tick,
-    ) -> bool {
-        self.on_status(shard, from, status, now)
-    }
-
     /// Makes a replica that is released despite an absent voter skip `count` terms, which must be
     /// random. If it was rolled back after all, it could otherwise win a term that it has
     /// forgotten. Raft assumes that entries with the same term and index are equal, so the replicas

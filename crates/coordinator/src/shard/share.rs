@@ -134,11 +134,6 @@ impl GroupShard {
         Ok(group.read.clone())
     }
 
-    #[doc(hidden)]
-    pub fn read_by_nobody(&self, id: &GroupId) -> Result<InitializedTopics, (ErrorCode, String)> {
-        self.empty_share_group_topics(id)
-    }
-
     /// Adds to the topics for which an empty share group has state. Creates the group if necessary.
     pub fn add_share_group_topics(
         &mut self,
@@ -159,17 +154,6 @@ impl GroupShard {
             entry.partitions.extend(topic.partitions);
         }
         self.set_share_group_topics(now, token, id, initialized)
-    }
-
-    #[doc(hidden)]
-    pub fn move_share_group(
-        &mut self,
-        now: Now,
-        token: ReplyToken,
-        id: &GroupId,
-        added: InitializedTopics,
-    ) -> Effects {
-        self.add_share_group_topics(now, token, id, added)
     }
 
     /// Replaces the set of topics for which an empty share group has state.
@@ -206,17 +190,6 @@ impl GroupShard {
         let appended = step.append(records, FollowUp::None);
         step.reply_after(Some(appended), token, Reply::Share(ShareReply::default()));
         step.effects
-    }
-
-    #[doc(hidden)]
-    pub fn set_read(
-        &mut self,
-        now: Now,
-        token: ReplyToken,
-        id: &GroupId,
-        initialized: InitializedTopics,
-    ) -> Effects {
-        self.set_share_group_topics(now, token, id, initialized)
     }
 }
 

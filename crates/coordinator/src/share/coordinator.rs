@@ -252,15 +252,6 @@ impl ShareStateShard {
         effects
     }
 
-    #[doc(hidden)]
-    pub fn forget_topics(
-        &mut self,
-        now: Now,
-        is_deleted: impl Fn(Uuid) -> bool,
-    ) -> ShareStateEffects {
-        self.delete_topics(now, is_deleted)
-    }
-
     /// A committed state.
     #[must_use]
     pub fn state(&self, key: &ShareKey) -> Option<&Arc<ShareState>> {

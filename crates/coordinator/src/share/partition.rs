@@ -215,11 +215,6 @@ impl SharePartition {
         locks.min()
     }
 
-    #[doc(hidden)]
-    pub fn next_unlock(&self) -> Option<Tick> {
-        self.next_lock_expiry()
-    }
-
     /// The next offset to fetch, or `None` at the in-flight limit. Complete records above the start
     /// offset count too, because tracking them takes memory.
     #[must_use]
@@ -278,11 +273,6 @@ impl SharePartition {
             self.start = offset;
             self.advance_start();
         }
-    }
-
-    #[doc(hidden)]
-    pub fn log_starts_at(&mut self, offset: i64) {
-        self.update_log_start_offset(offset);
     }
 
     /// Acquires available records of the scanned range for a member.

@@ -127,11 +127,6 @@ impl ShareRecord {
     pub fn for_each_in_batch(batch: &StoredBatch, visit: impl FnMut(Result<&Self, BatchError>)) {
         runtime::for_each_record(batch, Self::decode, visit);
     }
-
-    #[doc(hidden)]
-    pub fn each_in_batch(batch: &StoredBatch, visit: impl FnMut(Result<&Self, BatchError>)) {
-        Self::for_each_in_batch(batch, visit);
-    }
 }
 
 fn snapshot_to_wire(state: &ShareState) -> ShareSnapshotValue {

@@ -216,11 +216,6 @@ impl TransactionRecord {
     pub fn for_each_in_batch(batch: &StoredBatch, visit: impl FnMut(Result<&Self, BatchError>)) {
         runtime::for_each_record(batch, Self::decode, visit);
     }
-
-    #[doc(hidden)]
-    pub fn each_in_batch(batch: &StoredBatch, visit: impl FnMut(Result<&Self, BatchError>)) {
-        Self::for_each_in_batch(batch, visit);
-    }
 }
 
 fn encode_transaction(transaction: &Transaction) -> Result<Bytes, EncodeError> {

@@ -100,16 +100,6 @@ impl ScramKeys {
         }
     }
 
-    #[doc(hidden)]
-    pub fn of_nobody(
-        mechanism: Mechanism,
-        secret: &str,
-        name: &str,
-        iterations: NonZeroU32,
-    ) -> Self {
-        Self::for_unknown_user(mechanism, secret, name, iterations)
-    }
-
     /// Derives the keys from a salted password, as `kafka-configs` and Kafka's admin client send
     /// it.
     #[must_use]

@@ -160,16 +160,6 @@ impl Acls {
         })
     }
 
-    #[doc(hidden)]
-    pub fn allow_some(
-        &self,
-        requester: &Requester<'_>,
-        operation: Operation,
-        resource: ResourceType,
-    ) -> bool {
-        self.allows_any_resource(requester, operation, resource)
-    }
-
     fn for_resource<'s>(
         &'s self,
         resource: ResourceType,

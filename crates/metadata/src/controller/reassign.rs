@@ -106,11 +106,6 @@ impl Controller<'_> {
         }
     }
 
-    #[doc(hidden)]
-    pub fn settle_partitions(&self, reports: &[ReassignmentCompleted]) -> Outcome<()> {
-        self.complete_reassignments(reports)
-    }
-
     fn reassign(
         &self,
         request: &PartitionReassignment,

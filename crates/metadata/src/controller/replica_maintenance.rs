@@ -83,11 +83,6 @@ impl Controller<'_> {
         }
     }
 
-    #[doc(hidden)]
-    pub fn look_after_replicas(&self, live: &BTreeSet<BrokerId>) -> Outcome<MaintenanceCounts> {
-        self.maintain_replicas(live)
-    }
-
     /// Marks replicas as lost that their nodes cannot open, and gives their partitions new ones on
     /// the same brokers. The last replica that may have the records is never marked.
     #[must_use]

@@ -20,11 +20,6 @@ impl MetadataImage {
         self.scram.values()
     }
 
-    #[doc(hidden)]
-    pub fn scram_of_all(&self) -> impl ExactSizeIterator<Item = &Arc<ScramSet>> {
-        self.scram_credentials()
-    }
-
     /// The delegation token with this id.
     #[must_use]
     pub fn delegation_token(&self, id: &str) -> Option<&Arc<DelegationTokenSet>> {

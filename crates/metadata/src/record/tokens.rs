@@ -41,11 +41,6 @@ impl DelegationTokenSet {
         *self.owner == *principal || self.renewers.iter().any(|renewer| **renewer == *principal)
     }
 
-    #[doc(hidden)]
-    pub fn is_of(&self, principal: &str) -> bool {
-        self.is_owner_or_renewer(principal)
-    }
-
     /// Whether the token has expired.
     #[must_use]
     pub fn is_expired(&self, now_ms: i64) -> bool {

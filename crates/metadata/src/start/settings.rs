@@ -240,11 +240,6 @@ impl Settings {
         self.valid_value(key)?.trim().parse().ok()
     }
 
-    #[doc(hidden)]
-    pub fn sound_integer(&self, key: &str) -> Option<i64> {
-        self.valid_integer(key)
-    }
-
     /// A value; `None` if it was refused.
     #[must_use]
     pub(super) fn valid_value(&self, key: &str) -> Option<&str> {
@@ -272,11 +267,6 @@ impl Settings {
             .iter()
             .map(|(key, setting)| (key.as_str(), setting));
         all.filter(|(_, setting)| setting.origin != Origin::Default)
-    }
-
-    #[doc(hidden)]
-    pub fn given_by_people(&self) -> impl Iterator<Item = (&str, &Setting)> {
-        self.explicit()
     }
 
     /// Translates legacy names and reports every invalid value.

@@ -90,11 +90,6 @@ impl RawBatch {
         codec.map_or(0, |codec| codec.uncompressed_size_hint(payload))
     }
 
-    #[doc(hidden)]
-    pub fn plain_bytes_about(bytes: &[u8]) -> u64 {
-        Self::uncompressed_size_hint(bytes)
-    }
-
     /// Validates the header and the checksum.
     ///
     /// # Errors

@@ -97,11 +97,6 @@ impl StoredBatch {
         put(&mut bytes, LAST_DELTA_AT, &delta.to_be_bytes());
         with_checksum(bytes)
     }
-
-    #[doc(hidden)]
-    pub fn reaching_to(&self, next: Offset) -> Self {
-        self.extended_to(next)
-    }
 }
 
 fn put(bytes: &mut BytesMut, at: usize, field: &[u8]) {

@@ -77,11 +77,6 @@ impl Unpacked {
         Self::new(&header, Bytes::copy_from_slice(batch.payload()))
     }
 
-    #[doc(hidden)]
-    pub fn of_checked(batch: &CheckedBatch) -> Result<Self, RecordError> {
-        Self::from_checked(batch)
-    }
-
     /// The uncompressed records section.
     #[must_use]
     pub fn uncompressed(&self) -> &Bytes {

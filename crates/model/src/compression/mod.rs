@@ -195,11 +195,6 @@ impl Compression {
         }
     }
 
-    #[doc(hidden)]
-    pub fn plain_bytes_about(self, data: &[u8]) -> u64 {
-        self.uncompressed_size_hint(data)
-    }
-
     /// The reason why Apache Kafka's clients cannot read the data although [`Self::reader`] can, if
     /// any.
     #[must_use]
@@ -208,10 +203,5 @@ impl Compression {
             "its LZ4 blocks refer to each other, which Java consumers cannot read: the producer has to write independent \
              blocks",
         )
-    }
-
-    #[doc(hidden)]
-    pub fn is_unreadable_elsewhere(self, data: &[u8]) -> Option<&'static str> {
-        self.client_incompatibility(data)
     }
 }

@@ -116,11 +116,6 @@ impl SimDisk {
         crash_points.into_iter().map(DiskCrashPoint).collect()
     }
 
-    #[doc(hidden)]
-    pub fn take_moments(&self) -> Vec<DiskCrashPoint> {
-        self.take_crash_points()
-    }
-
     /// The number of changes (writes, syncs, directory operations) attempted so far.
     #[must_use]
     pub fn changes(&self) -> u64 {
@@ -137,11 +132,6 @@ impl SimDisk {
     /// Cancels a pending [`Self::cut_power_after`].
     pub fn cancel_power_cut(&self) {
         self.machine().cancel_power_cut();
-    }
-
-    #[doc(hidden)]
-    pub fn keep_power(&self) {
-        self.cancel_power_cut();
     }
 
     /// Whether the power is off. Only [`Self::restart`] and [`Self::crash`] turn it on again.
@@ -188,11 +178,6 @@ impl SimDisk {
         self.machine().damage(path, |contents, random| {
             contents.corrupt_sector(position, random);
         })
-    }
-
-    #[doc(hidden)]
-    pub fn ruin_sector(&self, path: &Path, position: usize) -> io::Result<()> {
-        self.corrupt_sector(path, position)
     }
 
     fn machine(&self) -> MutexGuard<'_, Machine> {

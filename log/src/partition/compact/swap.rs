@@ -95,11 +95,6 @@ impl<D: Disk> PartitionLog<D> {
         expected.is_empty() || self.position_of(&expected).is_some()
     }
 
-    #[doc(hidden)]
-    pub fn has_all_of(&self, pass: &Compaction<D>) -> bool {
-        self.has_sources_of(pass)
-    }
-
     /// Records a completed pass.
     pub fn finish_compaction(&mut self, pass: &Compaction<D>, now: Timestamp) {
         let Some(end) = pass.end() else {
