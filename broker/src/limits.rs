@@ -239,6 +239,10 @@ pub(crate) const FETCH_WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
 /// A fetch session that is unused for this long may be evicted: Kafka's default.
 pub(crate) const FETCH_SESSION_IDLE: Duration = Duration::from_secs(120);
 
+/// How often a fetch session reads its idle partitions anyway. The shard does not report everything
+/// that a response can tell, such as a replica in the client's rack that has caught up.
+pub(crate) const FETCH_SESSION_REFRESH: Duration = Duration::from_secs(2);
+
 /// Bytes of a partition that are read for one share fetch. A member acquires about 500 records at a
 /// time, and reading further would be wasted.
 pub(crate) const SHARE_FETCH_BYTES_MAX: usize = 256 << 10;
@@ -406,13 +410,6 @@ pub(crate) const DAMAGE_REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// failover time.
 pub(crate) const TAKEOVER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a node is without a controller before it recovers the metadata quorum: many elections.
-pub(crate) const QUORUM_LOSS_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// How often a node that has a controller checks whether unreachable voters belong to a recovered
-/// cluster.
-pub(crate) const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-
 /// How long a node waits for another to report its log ends.
 pub(crate) const LOG_ENDS_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -424,10 +421,6 @@ pub(crate) const LENDER_IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// How often a node that is still scanning them is asked again.
 pub(crate) const LENDER_POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// A starting node whose metadata log has not grown for this long, although there is a controller,
-/// cannot follow that controller.
-pub(crate) const METADATA_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often the controller checks for broker changes, to replace lost replicas. Other background
 /// checks use it too.
@@ -627,13 +620,6 @@ pub(crate) const WAITING_PHASE_DELAY: Duration = Duration::from_secs(5);
 
 /// How long a node may take to store that another one is given up.
 pub(crate) const GIVE_UP_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A partition that has enough running replicas, and no leader for this long, will not elect one.
-pub(crate) const ELECTION_STALL_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Terms that a replica skips when it starts without another voter: more than the elections that it
-/// may have forgotten, and few enough for half a million such starts in a 31-bit leader epoch.
-pub(crate) const SKIPPED_TERMS: std::ops::Range<u64> = 100..4_196;
 
 /// How long a starting node waits until the other nodes have witnessed its start, which takes a
 /// disk write.

@@ -6,18 +6,13 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use thalweg_cli::{Cell, Listing, RepairOptions};
-use thalweg_cluster::recovery::{self, Survivor, succeeds};
-use thalweg_cluster::remains::{self, Inspection, Report};
-use thalweg_cluster::unclean::{self, Survival};
-use thalweg_cluster::{Follower, committed, damage, metadata_log, rollback};
-use thalweg_log::GroupId;
+use thalweg_cluster::survivors::{self, RecoveryPlan};
+use thalweg_cluster::unclean::Survival;
+use thalweg_cluster::{damage, metadata_log};
 use thalweg_log::disk::RealDisk;
-use thalweg_metadata::config::StaticConfigs;
-use thalweg_metadata::controller::UncleanChoice;
+use thalweg_metadata::MetadataImage;
 use thalweg_metadata::record::Role;
-use thalweg_metadata::{Controller, MetadataImage};
-use thalweg_model::{BrokerId, LeaderEpoch, Now, Offset, TopicPartition};
-use thalweg_replica::{LogEnd, ReplicaGauges, Shard};
+use thalweg_model::{BrokerId, Now};
 
 use crate::clock::Clock;
 use crate::random::random_uuid;
@@ -26,81 +21,13 @@ use crate::storage::data_dir::{DataDir, open_existing};
 use crate::storage::history;
 use crate::storage::marker::Marker;
 
-struct StoppedNode {
-    survivor: Survivor,
-    data: DataDir,
-    shard: Shard<RealDisk>,
-    group: GroupId,
-    end: LogEnd,
-    /// How far the node knew its metadata log to be committed. A crash can lose that.
-    committed: u64,
-    /// The image of the whole metadata log, including uncommitted records.
-    image: MetadataImage,
-}
+type StoppedNode = survivors::StoppedNode<RealDisk>;
 
-fn gauges(shard: &Shard<RealDisk>, group: GroupId) -> Result<ReplicaGauges> {
-    let gauges = shard.replica_gauges(group);
-    gauges.context("the metadata log is gone")
-}
-
-impl StoppedNode {
-    /// The leader epoch of the metadata record at this offset, which must be in the log.
-    fn epoch_at(&mut self, offset: u64) -> Result<Option<LeaderEpoch>> {
-        let from = Offset::new(offset.try_into()?);
-        let batches = committed::next(&mut self.shard, self.group, from)?;
-        Ok(batches.first().and_then(|batch| batch.header().epoch()))
-    }
-
-    /// Whether this node has metadata records that were committed, and that `newest` lacks. If
-    /// `newest` was rolled back, any record may have been committed.
-    fn has_diverged_from(&mut self, newest: &mut Self) -> Result<bool> {
-        let own = gauges(&self.shard, self.group)?;
-        let other = gauges(&newest.shard, newest.group)?;
-        let histories = history::read(&newest.data.path).zip(history::read(&self.data.path));
-        let is_rolled_back = histories
-            .is_some_and(|(stored, witness)| stored.shows_rollback(newest.survivor.node, &witness));
-        let end = if is_rolled_back {
-            own.log_end
-        } else {
-            self.committed
-        };
-
-        let is_comparable = end > own.log_start.max(other.log_start)
-            && self.image.quorum().founding_id() == newest.image.quorum().founding_id();
-        Ok(is_comparable
-            && (end > other.log_end || self.epoch_at(end - 1)? != newest.epoch_at(end - 1)?))
-    }
-}
-
-fn open(path: &Path, now: Now) -> Result<StoppedNode> {
+fn open(path: &Path, now: Now) -> Result<(StoppedNode, DataDir)> {
     let (node, data) = open_existing(path)?;
-    let mut shard = damage::open(RealDisk::default(), shard_config(&data), now)?;
-    let (group, spec) =
-        metadata_log::find(&shard).context("it has no usable metadata log: leave it out")?;
-    let committed = gauges(&shard, group)?.high_watermark;
-    shard.assume_committed(group);
-
-    let mut follower = Follower::new(node, random_uuid());
-    follower.follow(&mut shard, group)?;
-    let image = follower.image().clone();
-    ensure!(
-        image.cluster_id().is_some(),
-        "its metadata log is empty or has lost its beginning: leave it out, or see `thalweg repair`"
-    );
-
-    Ok(StoppedNode {
-        survivor: Survivor {
-            node,
-            directory: data.id,
-            replica: spec.replica,
-        },
-        group,
-        end: shard.log_end(group).context("the metadata log is gone")?,
-        committed,
-        data,
-        shard,
-        image,
-    })
+    let shard = damage::open(RealDisk::default(), shard_config(&data), now)?;
+    let (ids, history) = ((node, data.id, random_uuid()), history::read(&data.path));
+    Ok((StoppedNode::read(shard, ids, history)?, data))
 }
 
 /// Completes the recovery that a node has restarted for, if it has.
@@ -114,12 +41,10 @@ pub(crate) fn resume(path: &Path) -> Result<()> {
         return Ok(());
     };
     let now = Clock::start().now();
-    let node = open(path, now)?;
-    let mut records = recovery::quorum_records(&node.image, &[node.survivor], now.wall);
+    let (node, data) = open(path, now)?;
     let is_lost = |node: BrokerId| given_up.split(' ').any(|id| id.parse() == Ok(node.0));
-    records.extend(recovery::given_up_records(&node.image, is_lost));
-    let (image, _) = node.image.apply(&records)?;
-    install(node, &image, now)?;
+    let image = node.recovered_image(&[node.survivor], is_lost, now.wall)?;
+    install(node, &data, &image, now)?;
     Marker::Recover.remove(path)?;
     tracing::warn!(
         "recovered the metadata quorum from this node's log; the other nodes must rejoin"
@@ -127,140 +52,32 @@ pub(crate) fn resume(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the directory, which stays locked.
-fn install(node: StoppedNode, image: &MetadataImage, now: Now) -> Result<DataDir> {
-    let quorum = image.quorum();
-    let mut voters: Vec<_> = quorum.voting_replicas().collect();
-    if voters.is_empty() {
-        voters.push(node.survivor.replica);
+fn install(node: StoppedNode, data: &DataDir, image: &MetadataImage, now: Now) -> Result<()> {
+    let voters = node.voters_in(image);
+    replace_metadata_log(data, node.shard, &image.to_records(), &voters, now)?;
+    if let Some((id, founding)) = image.cluster_id().zip(image.quorum().founding_id()) {
+        data.set_cluster(id, founding)?;
     }
-    replace_metadata_log(&node.data, node.shard, &image.to_records(), &voters, now)?;
-    if let Some((id, founding)) = image.cluster_id().zip(quorum.founding_id()) {
-        node.data.set_cluster(id, founding)?;
-    }
-    Ok(node.data)
-}
-
-/// The node with the newest metadata log. One that an interrupted run has written is newer than any
-/// other.
-fn newest(nodes: &[StoppedNode]) -> Result<&StoppedNode> {
-    let founding = |node: &StoppedNode| node.image.quorum().founding_id().unwrap_or_default();
-    let mut best = nodes.first().context("no data directory is given")?;
-    let mut seen = BTreeSet::new();
-    for node in nodes {
-        let (id, own, other) = (node.survivor.node, founding(node), founding(best));
-        ensure!(seen.insert(id), "two directories belong to node {id}");
-        ensure!(
-            own == other || succeeds(own, other) || succeeds(other, own),
-            "the directories belong to different clusters"
-        );
-        if succeeds(own, other) || own == other && node.end.last > best.end.last {
-            best = node;
-        }
-    }
-    Ok(best)
-}
-
-/// Refuses to choose between two histories of the metadata. The log of a restored controller that
-/// has led again has the latest term, but lacks what was committed after its backup.
-fn ensure_one_history(nodes: &mut [StoppedNode], source: BrokerId) -> Result<()> {
-    let (mut newest, others): (Vec<_>, Vec<_>) = nodes
-        .iter_mut()
-        .partition(|stopped| stopped.survivor.node == source);
-    let newest = newest.pop().context("no data directory is given")?;
-    let mut diverged = Vec::new();
-    for node in others {
-        if node.has_diverged_from(newest)? {
-            diverged.push(format!("node {}", node.survivor.node));
-        }
-    }
-    ensure!(
-        diverged.is_empty(),
-        "a node was restored from an old copy, and the metadata of node {source} has diverged from \
-         that of {0}. To keep the state of {0}, leave out node {source}. To keep the state of node \
-         {source}, leave out {0}. Do not wipe the data that you leave out",
-        diverged.join(", ")
-    );
     Ok(())
 }
 
-/// Chooses leaders for the partitions that have no quorum among the survivors, and returns a report
-/// row for each.
-fn elections(
-    image: &MetadataImage,
-    nodes: &[StoppedNode],
-) -> Result<(Vec<UncleanChoice>, Vec<Vec<Cell>>)> {
-    let brokers: Vec<_> = nodes
-        .iter()
-        .filter(|stopped| image.broker(stopped.survivor.node).is_some())
-        .collect();
-    let (mut choices, mut rows) = (Vec::new(), Vec::new());
-    for topic in image.topics().filter(|topic| topic.view_of.is_none()) {
-        for (index, partition) in topic.indexed() {
-            let id = TopicPartition {
-                topic: topic.id,
-                partition: index,
-            };
-            let ends = brokers.iter().map(|stopped| {
-                let end = stopped
-                    .shard
-                    .local_replica(id)
-                    .and_then(|(group, _)| stopped.shard.log_end(group));
-                (stopped.survivor.node, end)
-            });
-            let empty_replica = || {
-                let choice = UncleanChoice {
-                    partition: id,
-                    next_replica: partition.next_replica(),
-                    broker: brokers
-                        .get(choices.len().checked_rem(brokers.len())?)?
-                        .survivor
-                        .node,
-                    replica: None,
-                    term: thalweg_model::Term(0),
-                };
-                Some((choice, Survival::Nothing))
-            };
-            let ends: Vec<_> = ends.collect();
-            let chosen = match unclean::choose((id, partition), &ends) {
-                Some((_, Survival::Quorum)) => continue,
-                Some(_) | None => {
-                    remains::choose((id, partition), &ends, &inspect(image, &brokers, id)?)
-                }
-            };
-            let (choice, loss) = match chosen.or_else(empty_replica) {
-                Some((choice, Survival::Minority)) if choice.replica.is_none() => {
-                    (choice, "its damaged and its last records may be lost")
-                }
-                Some((choice, Survival::Minority)) => (choice, "its last records may be lost"),
-                Some((choice, Survival::Nothing)) => (choice, "all records are lost"),
-                Some((_, Survival::Quorum)) | None => continue,
-            };
-            rows.push(vec![
-                Cell::from(&*topic.name),
-                Cell::number(index.0),
-                Cell::number(choice.broker.0),
-                Cell::from(loss),
-            ]);
-            choices.push(choice);
-        }
-    }
-
-    Ok((choices, rows))
-}
-
-/// Reads what the nodes can salvage of a partition.
-fn inspect(
-    image: &MetadataImage,
-    nodes: &[&StoppedNode],
-    id: TopicPartition,
-) -> Result<Vec<(BrokerId, Report)>> {
-    let reports = nodes.iter().filter_map(|stopped| {
-        let report = Inspection::of(&stopped.shard, image, id)?.perform();
-        let report = report.with_context(|| format!("cannot read {}", stopped.data.path.display()));
-        Some(report.map(|report| (stopped.survivor.node, report)))
+/// A row of the report for each unclean election.
+fn rows(plan: &RecoveryPlan) -> Vec<Vec<Cell>> {
+    let rows = plan.elections.iter().filter_map(|(choice, survival)| {
+        let loss = match (survival, choice.replica) {
+            (Survival::Minority, None) => "its damaged and its last records may be lost",
+            (Survival::Minority, Some(_)) => "its last records may be lost",
+            (Survival::Nothing, _) => "all records are lost",
+            (Survival::Quorum, _) => return None,
+        };
+        Some(vec![
+            Cell::from(&*plan.image.topic_by_id(choice.partition.topic)?.name),
+            Cell::number(choice.partition.partition.0),
+            Cell::number(choice.broker.0),
+            Cell::from(loss),
+        ])
     });
-    reports.collect()
+    rows.collect()
 }
 
 fn notices(image: &MetadataImage, best: BrokerId, nodes: &[StoppedNode]) -> Vec<String> {
@@ -311,32 +128,22 @@ pub(crate) fn recover(options: &RepairOptions) -> Result<Listing> {
         .data
         .iter()
         .map(|path| open(path, now).with_context(|| format!("cannot open {}", path.display())));
-    let mut nodes = nodes.collect::<Result<Vec<_>>>()?;
-    let source = newest(&nodes)?.survivor.node;
-    ensure_one_history(&mut nodes, source)?;
+    let (mut nodes, directories) = nodes.collect::<Result<(Vec<_>, Vec<_>)>>()?;
+    let plan = survivors::plan(&mut nodes, now.wall)?;
 
-    let best = newest(&nodes)?;
-    let survivors: Vec<_> = nodes.iter().map(|stopped| stopped.survivor).collect();
-    let mut records = recovery::quorum_records(&best.image, &survivors, now.wall);
-    let is_lost = |node| survivors.iter().all(|survivor| survivor.node != node);
-    records.extend(recovery::given_up_records(&best.image, is_lost));
-    let (image, _) = best.image.apply(&records)?;
-    let (choices, rows) = elections(&image, &nodes)?;
-    let term_after = |known| rollback::term_of_election(known, now.wall);
-    let elected = Controller::new(&image, source, &StaticConfigs::default())
-        .elect_unclean_with(&choices, &term_after);
-    let (image, _) = image.apply(&elected.records)?;
-
-    let notices = notices(&image, source, &nodes);
+    let notices = notices(&plan.image, plan.source, &nodes);
     if !options.dry_run {
-        for node in &nodes {
-            Marker::RecoveryUnfinished.write(&node.data.path, "")?;
+        for data in &directories {
+            Marker::RecoveryUnfinished.write(&data.path, "")?;
         }
         // The newest log goes first: a repeated run starts from the first that was written.
-        nodes.sort_by_key(|stopped| stopped.survivor.node != source);
-        let installed = nodes.into_iter().map(|node| install(node, &image, now));
-        let locked = installed.collect::<Result<Vec<_>>>();
-        for data in locked.context("the recovery is unfinished: run it again")? {
+        let mut nodes: Vec<_> = nodes.into_iter().zip(&directories).collect();
+        nodes.sort_by_key(|(stopped, _)| stopped.survivor.node != plan.source);
+        for (node, data) in nodes {
+            install(node, data, &plan.image, now)
+                .context("the recovery is unfinished: run it again")?;
+        }
+        for data in &directories {
             for marker in [
                 Marker::Recover,
                 Marker::Rejoin,
@@ -350,7 +157,7 @@ pub(crate) fn recover(options: &RepairOptions) -> Result<Listing> {
 
     Ok(Listing {
         heads: &["TOPIC", "PARTITION", "LEADER", "LOSS"],
-        rows,
+        rows: rows(&plan),
         notices,
     })
 }

@@ -24,13 +24,11 @@ use super::discovery::{identify_seeds, join_or_bootstrap, serve_discovery};
 use super::metadata_replay::replay_loop;
 use super::offline_partitions::log_offline_loop;
 use super::preferred_leader::leader_rebalance_loop;
-use super::quorum_loss::watch_quorum_loop;
 use super::reassignments::reassignment_loop;
 use super::replica_maintenance::maintenance_loop;
 use super::resignations::announce_resignations_loop;
-use super::sole_voter::sole_voter_loop;
 use super::unclean_election::unclean_election_loop;
-use super::{initial_users, rollback_guard};
+use super::{initial_users, recovery};
 use crate::config::Listener;
 use crate::limits::{CONTROLLER_STATUS_TIMEOUT, MAINTENANCE_INTERVAL};
 use crate::peers::ClusterName;
@@ -71,7 +69,7 @@ pub(crate) enum BootError {
 pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), BootError> {
     cluster.partitions.with_shard(reassignment::forbid);
     cluster.begin_rejoin();
-    rollback_guard::start(cluster, data.id);
+    recovery::start(cluster, data.id);
     let known = cluster
         .partitions
         .with_shard(|shard| metadata_log::find(shard));
@@ -97,7 +95,7 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
 
     cluster.metadata_group.set(Some(group));
     cluster.reconcile_peers();
-    cluster.run_guard();
+    cluster.tick_recovery();
     cluster.partitions.schedule_flush();
     cluster.partitions.reschedule_timer();
     spawn_local(replay_loop(Rc::clone(cluster), group));
@@ -109,12 +107,9 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
         spawn_local(super::controller_address::find_controller(Rc::clone(
             cluster,
         )));
-        spawn_local(sole_voter_loop(Rc::clone(cluster)));
-        spawn_local(rollback_guard::guard_loop(Rc::clone(cluster)));
-        spawn_local(super::give_up::replace_overruled_loop(Rc::clone(cluster)));
+        recovery::start_timers(cluster);
         spawn_local(super::ways_out::watch_outage_loop(Rc::clone(cluster)));
         spawn_local(super::quarantine::quarantine_loop(Rc::clone(cluster)));
-        spawn_local(watch_quorum_loop(Rc::clone(cluster)));
         spawn_local(announce_resignations_loop(Rc::clone(cluster)));
         spawn_local(super::cut_links::relay_loop(Rc::clone(cluster)));
         spawn_local(log_offline_loop(Rc::clone(cluster)));
@@ -135,7 +130,7 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
     }
     register(cluster, cluster.config.listeners(), data.id, is_founder).await?;
     cluster.await_current().await;
-    cluster.run_guard();
+    cluster.tick_recovery();
 
     record_cluster_identity(cluster, data)?;
     cluster.update_markers().await?;
@@ -284,7 +279,7 @@ async fn register(
 /// Whether a refusal of the next registration is final. A controller that was restored may have
 /// forgotten that this node has joined. Its status shows that, but can arrive after its response.
 fn trusts_refusal(cluster: &Rc<Cluster>, refused_at: Option<Instant>) -> bool {
-    cluster.run_guard();
+    cluster.tick_recovery();
     let has_reported = cluster.controller().is_some_and(|node| {
         node == cluster.broker || cluster.with_guard(|it| it.has_status_from(node)) != Some(false)
     });

@@ -9,13 +9,13 @@ use std::rc::Rc;
 
 use bytes::{Buf, Bytes};
 use thalweg_cluster::message::{self, Leads, Led};
+use thalweg_cluster::node_recovery::stored_partitions;
 use thalweg_cluster::{LeaderAndIsr, Leaders};
 use thalweg_model::{BrokerId, TopicPartition};
 use tokio::time::sleep;
 
 use super::Cluster;
 use super::leaders::encode_leadership;
-use super::ways_out::stored_partitions;
 use crate::limits::{MAINTENANCE_INTERVAL, PING_TIMEOUT};
 use crate::peers::subjects;
 

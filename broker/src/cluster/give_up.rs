@@ -1,23 +1,21 @@
-//! Gives up nodes whose data is lost, so that nothing waits for them, and takes such a node back if
-//! it returns after all (ADR 0047). It needs no controller.
+//! Has all running nodes give up those whose data is lost, so that nothing waits for them (ADR
+//! 0047). It needs no controller.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use prost::Message;
-use thalweg_cluster::message::{self, ControllerCommand, Damaged, DamagedReplica};
-use thalweg_cluster::metadata_log::METADATA_PARTITION;
-use thalweg_cluster::unclean::PARTITIONS_MAX;
+use thalweg_cluster::message;
+use thalweg_cluster::node_recovery::{Event, named, possible_losses};
 use thalweg_metadata::controller::Refusal;
 use thalweg_model::{BrokerId, ErrorCode};
 use tokio::time::{sleep, timeout};
 
 use super::Cluster;
-use super::ways_out::{RECOVER, named, stored_partitions};
+use super::ways_out::RECOVER;
 use crate::limits::{
-    GIVE_UP_TIMEOUT, GUARD_WAITING_INTERVAL, MAINTENANCE_INTERVAL, OFFLINE_PARTITIONS_LOGGED_MAX,
-    PEER_REDIAL_MAX,
+    GIVE_UP_TIMEOUT, GUARD_WAITING_INTERVAL, OFFLINE_PARTITIONS_LOGGED_MAX, PEER_REDIAL_MAX,
 };
 use crate::peers::{RequestError, subjects};
 
@@ -38,41 +36,6 @@ struct GiveUpResponse {
     /// Why the responder may lack records that it has acknowledged.
     #[prost(string, optional, tag = "2")]
     warning: Option<String>,
-}
-
-/// How many of a partition's replicas remain.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Remainder {
-    Majority,
-    OneOfTwo,
-    Minority,
-    Nothing,
-}
-
-impl Remainder {
-    fn of(remaining: usize, replicas: usize) -> Self {
-        match (remaining, replicas) {
-            (0, _) => Self::Nothing,
-            (1, 2) => Self::OneOfTwo,
-            _ if 2 * remaining > replicas => Self::Majority,
-            _ => Self::Minority,
-        }
-    }
-
-    fn consequence(self) -> &'static str {
-        match self {
-            Self::Majority => {
-                "keep a majority of their replicas, and lose no acknowledged record unless a remaining node was restored from an old copy"
-            }
-            Self::OneOfTwo => {
-                "keep one of two replicas, which continues if it was in sync, and otherwise needs an unclean election"
-            }
-            Self::Minority => {
-                "keep a minority of their replicas, and need an unclean election, which may lose their last records"
-            }
-            Self::Nothing => "keep no replica, so all their records are lost",
-        }
-    }
 }
 
 pub(super) fn listen(cluster: &Rc<Cluster>) {
@@ -98,39 +61,6 @@ fn refused(reason: String) -> GiveUpResponse {
     }
 }
 
-/// Has the replicas replaced that have diverged while this node was given up. Their files stay.
-pub(super) async fn replace_overruled_loop(cluster: Rc<Cluster>) {
-    loop {
-        sleep(MAINTENANCE_INTERVAL).await;
-        let overruled = cluster
-            .with_guard(|guard| (cluster.partitions).with_shard(|shard| guard.overruled(shard)));
-        let mut overruled = overruled.unwrap_or_default();
-        let is_stranded =
-            cluster.is_stranded() && cluster.with_guard(|guard| guard.is_overruled()) == Some(true);
-        if is_stranded || overruled.iter().any(|&(id, _)| id == METADATA_PARTITION) {
-            return cluster.rejoin("this node was given up, and the metadata has changed since");
-        }
-
-        let image = cluster.image();
-        overruled.retain(|&(id, own)| {
-            let mut replicas = image.partition(id).into_iter().flat_map(|it| &it.replicas);
-            replicas.any(|replica| replica.id == own && !image.is_lost(replica))
-                && cluster.has_live_leader(id)
-        });
-        for chunk in overruled.chunks(PARTITIONS_MAX) {
-            let replicas = chunk.iter().copied().map(DamagedReplica::from).collect();
-            let request = ControllerCommand::Damaged(Damaged { replicas });
-            match cluster.request_controller(request).await {
-                Ok(_) => tracing::warn!(
-                    "this node was given up, and {} partitions have continued without its last records. They are copied again; the old directories are quarantined",
-                    chunk.len()
-                ),
-                Err(error) => tracing::warn!(%error, "cannot replace diverged replicas; retrying"),
-            }
-        }
-    }
-}
-
 impl Cluster {
     /// The nodes that this one does not wait for.
     pub(super) fn given_up(&self) -> BTreeSet<BrokerId> {
@@ -141,7 +71,7 @@ impl Cluster {
     /// Checks that the nodes can be given up, and describes what that can lose. It names only the
     /// topics for which `is_visible` holds.
     pub(crate) async fn plan_give_up(
-        &self,
+        self: &Rc<Self>,
         nodes: &BTreeSet<BrokerId>,
         is_visible: impl Fn(&str) -> bool,
     ) -> Result<Vec<String>, Refusal> {
@@ -169,13 +99,16 @@ impl Cluster {
     }
 
     /// Makes all running nodes stop waiting for these ones, durably.
-    pub(crate) async fn give_up(&self, nodes: &BTreeSet<BrokerId>) -> Result<(), Refusal> {
+    pub(crate) async fn give_up(
+        self: &Rc<Self>,
+        nodes: &BTreeSet<BrokerId>,
+    ) -> Result<(), Refusal> {
         self.give_up_everywhere(nodes, true).await.map(drop)
     }
 
     /// Returns the nodes' warnings.
     async fn give_up_everywhere(
-        &self,
+        self: &Rc<Self>,
         nodes: &BTreeSet<BrokerId>,
         is_confirmed: bool,
     ) -> Result<Vec<String>, Refusal> {
@@ -198,7 +131,11 @@ impl Cluster {
         Ok(warnings)
     }
 
-    async fn send_give_up(&self, node: BrokerId, request: &GiveUpRequest) -> GiveUpResponse {
+    async fn send_give_up(
+        self: &Rc<Self>,
+        node: BrokerId,
+        request: &GiveUpRequest,
+    ) -> GiveUpResponse {
         if node == self.broker {
             return self.give_up_locally(request).await;
         }
@@ -229,7 +166,7 @@ impl Cluster {
         ))
     }
 
-    async fn give_up_locally(&self, request: &GiveUpRequest) -> GiveUpResponse {
+    async fn give_up_locally(self: &Rc<Self>, request: &GiveUpRequest) -> GiveUpResponse {
         let own = self.broker;
         let nodes: BTreeSet<_> = request.nodes.iter().copied().map(BrokerId).collect();
         if let Some(running) = nodes.iter().find(|&&node| self.is_live(node)) {
@@ -239,7 +176,7 @@ impl Cluster {
             return refused(reason);
         }
         if !request.is_confirmed {
-            let warning = self.restore_evidence().map(|cause| {
+            let warning = self.with_recovery(|it| it.restore_evidence()).flatten().map(|cause| {
                 format!(
                     "node {own} may lack records and metadata changes that it had acknowledged, because {cause}; they are lost unless another remaining node has them"
                 )
@@ -251,7 +188,7 @@ impl Cluster {
         }
 
         tracing::warn!("giving up {} at an operator's request", named(&nodes));
-        self.with_guard(|guard| guard.give_up(nodes));
+        self.on_recovery_event(Event::GiveUp(nodes));
         let saved = async {
             while self.with_guard(|guard| guard.has_saved_given_up()) != Some(true) {
                 sleep(GUARD_WAITING_INTERVAL).await;
@@ -272,43 +209,10 @@ impl Cluster {
     ) -> Vec<String> {
         let image = self.access_image().unwrap_or_else(|| self.image());
         let mut gone = nodes | &self.given_up();
-        let empty = self.outage.empty_nodes.borrow();
+        let empty = self.empty_nodes();
         gone.extend(empty.iter().filter(|&&node| !self.is_live(node)));
 
-        let mut groups = BTreeMap::<Remainder, (usize, Vec<String>)>::new();
-        for (id, partition) in stored_partitions(&image) {
-            let replicas = partition.settled_replicas();
-            if replicas.iter().all(|it| !nodes.contains(&it.broker)) {
-                continue;
-            }
-            let remaining = replicas
-                .iter()
-                .filter(|replica| !gone.contains(&replica.broker) && !image.is_lost(replica));
-            let remainder = Remainder::of(remaining.count(), replicas.len());
-            let (count, names) = groups.entry(remainder).or_default();
-            *count += 1;
-            if names.len() < OFFLINE_PARTITIONS_LOGGED_MAX
-                && let Some(topic) = image.topic_by_id(id.topic)
-                && is_visible(&topic.name)
-            {
-                names.push(format!("{}-{}", topic.name, id.partition));
-            }
-        }
-
-        let voters = self.metadata_voters();
-        let mut losses = Vec::new();
-        if 2 * voters.difference(&gone).count() <= voters.len() {
-            losses.push(
-                "the metadata quorum loses its majority, and restarts from the newest remaining log: the latest changes to topics, settings, ACLs and users may be lost. Make sure that the nodes are stopped and not just cut off, or there will be two clusters".to_owned(),
-            );
-        }
-        for (remainder, (count, mut names)) in groups {
-            if count > names.len() {
-                names.push(format!("{} not listed", count - names.len()));
-            }
-            let (consequence, names) = (remainder.consequence(), names.join(", "));
-            losses.push(format!("{count} partitions {consequence}: {names}"));
-        }
-        losses
+        let (voters, names_max) = (self.metadata_voters(), OFFLINE_PARTITIONS_LOGGED_MAX);
+        possible_losses((&image, &voters), nodes, &gone, is_visible, names_max)
     }
 }

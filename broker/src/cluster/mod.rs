@@ -33,16 +33,15 @@ mod range_repair;
 mod readiness;
 mod reassignment_throttle;
 mod reassignments;
+mod recovery;
 mod replica_maintenance;
 mod resignations;
-mod restored_alone;
 mod rollback_guard;
 mod routes;
 mod salvage;
 mod saturation;
 mod shutdown;
 mod snapshots;
-mod sole_voter;
 mod unclean_election;
 mod unreachable;
 mod usage;
@@ -124,6 +123,7 @@ pub(crate) struct Cluster {
     /// Whether a readiness check has found all replicas of this node in sync.
     has_caught_up: Cell<bool>,
     guard_state: rollback_guard::GuardState,
+    recovery: recovery::RecoveryDriver,
     waiting: waiting::WaitingState,
     outage: ways_out::Outage,
     balancing: balancing::Balancing,
@@ -168,6 +168,7 @@ impl Cluster {
             has_caught_up: Cell::default(),
             has_rejoined: Cell::default(),
             guard_state: rollback_guard::GuardState::default(),
+            recovery: recovery::RecoveryDriver::default(),
             waiting: waiting::WaitingState::default(),
             outage: ways_out::Outage::default(),
             balancing: balancing::Balancing::default(),

@@ -5,7 +5,6 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_replica::Conflicts;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -53,26 +52,9 @@ impl Cluster {
         self.partitions.with_shard(|shard| shard.conflicts())
     }
 
-    /// Keeps the files of those replicas without a place in the metadata that may have the only
-    /// copy of committed records.
-    pub(super) fn quarantine_obsolete(&self) {
-        let mut groups: Vec<_> = self.obsolete.borrow().groups().collect();
-        if self.conflicts() == Conflicts::Keep && self.follower.borrow().is_current() {
-            let image = self.image();
-            self.partitions.with_shard(|shard| {
-                let is_unknown = |id| id != METADATA_PARTITION && image.partition(id).is_none();
-                let held = shard.restrained().into_iter();
-                groups.extend(
-                    held.filter(|&group| shard.partition_of(group).is_some_and(is_unknown)),
-                );
-            });
-        }
-
-        for group in groups {
-            let Some(name) = self.partitions.with_shard(|shard| shard.quarantine(group)) else {
-                continue;
-            };
-            self.mark_obsolete(&[group]);
+    /// Adds directories to the list.
+    pub(super) fn note_quarantined(&self, names: Vec<String>) {
+        for name in names {
             let path = self.config.data().join(&name);
             if self.quarantined.borrow_mut().insert(name) {
                 tracing::warn!(

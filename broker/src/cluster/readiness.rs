@@ -1,11 +1,11 @@
 //! The readiness check behind `/readyz`.
 
+use thalweg_cluster::node_recovery::stored_partitions;
 use thalweg_replica::DiskProblem;
 use tokio::time::{Instant, timeout_at};
 
 use super::Cluster;
 use super::problems::ProblemKind;
-use super::ways_out::stored_partitions;
 use crate::lifecycle::Phase;
 use crate::limits::READINESS_TIMEOUT;
 

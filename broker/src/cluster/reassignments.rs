@@ -9,10 +9,10 @@ use bytes::Bytes;
 use prost::Message;
 use thalweg_cluster::local_replicas::completed_reassignments;
 use thalweg_cluster::message::{Answer, ControllerCommand, Moved, MovedPartition, Question};
+use thalweg_cluster::node_recovery::{DroppedReplicas, drop_obsolete};
 use thalweg_cluster::reassignment;
 use thalweg_log::GroupId;
 use thalweg_model::{TopicPartition, Uuid};
-use thalweg_replica::Conflicts;
 use tokio::time::{sleep, timeout};
 
 use super::Cluster;
@@ -101,16 +101,14 @@ impl Cluster {
     /// Removes the obsolete replicas that are due. Their partitions may then get new replicas on
     /// this node.
     fn drop_obsolete(&self) {
-        if self.conflicts() == Conflicts::Postpone {
-            return;
-        }
-        self.quarantine_obsolete();
-        let now = self.clock.tick();
-        let mut obsolete = self.obsolete.borrow_mut();
-        let removed = self
-            .partitions
-            .with_shard(|shard| obsolete.drop_due(shard, now));
-        drop(obsolete);
+        let DroppedReplicas {
+            quarantined,
+            removed,
+        } = self.partitions.with_shard(|shard| {
+            let (follower, mut obsolete) = (self.follower.borrow(), self.obsolete.borrow_mut());
+            drop_obsolete(shard, &follower, &mut obsolete, self.clock.tick())
+        });
+        self.note_quarantined(quarantined);
         self.on_replicas_removed(&removed);
         let image = self.image();
         let topics: BTreeSet<_> = removed.iter().map(|partition| partition.topic).collect();

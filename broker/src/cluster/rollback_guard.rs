@@ -1,35 +1,30 @@
-//! Drives the [`Guard`], which detects that this node was restored from an old copy: exchanges
-//! statuses, requests log ends and saves the history.
+//! Exchanges statuses and log ends with the other nodes, and saves the history file. The node's
+//! recovery needs them to detect that it was restored from an old copy.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
 use thalweg_cluster::message;
-use thalweg_cluster::metadata_log::METADATA_PARTITION;
-use thalweg_cluster::rollback::{Guard, STATUS_INTERVAL_MS, Status, Waiting};
-use thalweg_cluster::unclean::LogEnds;
-use thalweg_model::{BrokerId, Tick, TopicPartition, Uuid};
+use thalweg_cluster::node_recovery::{Event, OriginalMark};
+use thalweg_cluster::rollback::Status;
+use thalweg_model::{BrokerId, Tick, TopicPartition};
 use tokio::sync::Mutex;
 use tokio::task::{JoinHandle, spawn_blocking};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::Cluster;
-use crate::limits::{
-    GUARD_WAITING_INTERVAL, GUARD_WARNING_DELAY, SKIPPED_TERMS, STATUS_TIMEOUT, WITNESSES_TIMEOUT,
-};
+use crate::limits::{GUARD_WAITING_INTERVAL, STATUS_TIMEOUT, WITNESSES_TIMEOUT};
+use crate::partition::housekeeping::checkpoint;
 use crate::peers::subjects;
 use crate::storage::history;
 use crate::task::spawn_local;
 
-/// The rollback guard and the state of its I/O.
+/// The state of the rollback guard's I/O.
 #[derive(Debug, Default)]
 pub(super) struct GuardState {
-    /// None on a node without peers, and during shutdown.
-    guard: RefCell<Option<Guard>>,
     /// The requests for log ends that are in flight.
     in_flight: RefCell<BTreeMap<BrokerId, JoinHandle<()>>>,
     /// Held while the history file is written.
@@ -40,28 +35,7 @@ pub(super) struct GuardState {
     starting_until: RefCell<BTreeMap<BrokerId, Tick>>,
 }
 
-/// Starts the guard, which keeps all replicas from voting. Must be called before the first peer
-/// message is handled.
-pub(super) fn start(cluster: &Rc<Cluster>, directory: Uuid) {
-    if cluster.config.peer_listener().is_none() {
-        return cluster.raise_terms_if_restored();
-    }
-
-    let stored = history::read(cluster.config.data());
-    let (ids, now) = (
-        (cluster.broker, directory, cluster.incarnation),
-        cluster.clock.tick(),
-    );
-    let mut guard = cluster
-        .partitions
-        .with_shard(|shard| Guard::start(shard, ids, stored.as_ref(), now));
-    let [.., high, low] = *cluster.incarnation.as_bytes();
-    let random = u64::from(u16::from_be_bytes([high, low]));
-    guard.skip_terms(SKIPPED_TERMS.start + random % (SKIPPED_TERMS.end - SKIPPED_TERMS.start));
-    guard.follow_clock();
-    guard.wait_for_quorum(cluster.config.resources().quorum_wait_ms);
-    cluster.guard_state.guard.replace(Some(guard));
-
+pub(super) fn listen(cluster: &Rc<Cluster>) {
     let weak = Rc::downgrade(cluster);
     cluster
         .peers
@@ -72,62 +46,7 @@ pub(super) fn start(cluster: &Rc<Cluster>, directory: Uuid) {
         });
 }
 
-/// Runs as long as the node has a guard.
-pub(super) async fn guard_loop(cluster: Rc<Cluster>) {
-    let status_interval = Duration::from_millis(STATUS_INTERVAL_MS);
-    let (mut status_due, warn_from) = (Instant::now(), Instant::now() + GUARD_WARNING_DELAY);
-    let mut warned_of = None;
-    while cluster.guard_state.guard.borrow().is_some() {
-        let image_changed = cluster.image_changed();
-        let has_work = cluster.run_guard();
-        if Instant::now() >= status_due {
-            status_due = Instant::now() + status_interval;
-            cluster.send_statuses();
-        }
-
-        let state = cluster.with_guard(|guard| {
-            let nodes = guard.waiting()?.nodes.clone();
-            Some((nodes, guard.cause(), guard.limits()))
-        });
-        // The advice changes when an awaited node starts.
-        let state = state.flatten().zip(Some(cluster.awaits_absent_node()));
-        if Instant::now() >= warn_from && state != warned_of {
-            match cluster.describe_hold() {
-                Some(hold) => tracing::warn!("{hold}"),
-                None => tracing::info!("no replica of this node waits for another node any more"),
-            }
-            warned_of = state;
-        }
-
-        let is_starting = has_work && Instant::now() < warn_from;
-        let pause = if is_starting {
-            GUARD_WAITING_INTERVAL
-        } else {
-            status_interval
-        };
-        let _changed_or_due = timeout(pause, image_changed).await;
-    }
-}
-
 impl Cluster {
-    /// Returns `None` if the node has no guard.
-    pub(super) fn with_guard<T>(&self, call: impl FnOnce(&mut Guard) -> T) -> Option<T> {
-        self.guard_state.guard.borrow_mut().as_mut().map(call)
-    }
-
-    /// Counts a node without a metadata log as having responded. It cannot connect as a peer until
-    /// there is a controller, and its registration then shows which other replicas it has lost.
-    pub(super) fn note_empty(&self, node: BrokerId) {
-        self.with_guard(|guard| {
-            guard.on_log_ends(node, &[METADATA_PARTITION], &LogEnds::default());
-        });
-    }
-
-    /// The replicas here that cannot vote yet.
-    pub(super) fn waiting_replicas(&self) -> Option<Waiting> {
-        self.guard_state.guard.borrow().as_ref()?.waiting().cloned()
-    }
-
     /// Whether another node has connected, and does not accept clients yet.
     pub(crate) fn is_starting(&self, node: BrokerId) -> bool {
         let starting_until = self.guard_state.starting_until.borrow();
@@ -164,92 +83,46 @@ impl Cluster {
 
     /// Whether every connected node whose release sends statuses has witnessed this start.
     fn has_all_witnesses(&self) -> bool {
-        let guard = self.guard_state.guard.borrow();
-        let Some(guard) = guard
-            .as_ref()
-            .filter(|_| !self.guard_state.cannot_save.get())
-        else {
-            return true;
-        };
-
         let nodes: Vec<_> = (self.partitions).with_shard(|shard| shard.linked_nodes().collect());
         let mut nodes = nodes.into_iter().filter(|&node| self.peers.is_up(node));
-        nodes.all(|node| {
-            guard.is_witness(node) || !guard.has_status_from(node) && !self.is_starting(node)
-        })
-    }
-
-    /// Stops the guard at a clean shutdown. The returned future persists the shutdown; await it
-    /// once the journal is idle.
-    pub(crate) fn stop_guard(&self) -> impl Future<Output = ()> {
-        let bytes = self.guard_state.guard.take().map(|mut guard| guard.stop());
-        async move {
-            if let Some(bytes) = bytes {
-                self.save_history(bytes).await;
-            }
-        }
-    }
-
-    /// Returns whether any replica could not vote yet.
-    pub(super) fn run_guard(self: &Rc<Self>) -> bool {
-        let now = self.clock.now();
-        let mut guard = self.guard_state.guard.borrow_mut();
-        let Some(guard) = guard.as_mut() else {
-            return false;
-        };
-
-        let follower = self.follower.borrow();
-        let (has_work, actions) = self.partitions.with_shard(|shard| {
-            shard.set_conflicts(guard.conflicts(now.tick));
-            (
-                !shard.restrained().is_empty(),
-                guard.act(shard, Some(&follower), now),
-            )
+        let has_all = self.with_guard(|guard| {
+            nodes.all(|node| {
+                guard.is_witness(node) || !guard.has_status_from(node) && !self.is_starting(node)
+            })
         });
-        if has_work {
-            self.partitions.schedule_flush();
-            self.partitions.reschedule_timer();
-        }
-
-        if let Some(bytes) = actions.save {
-            let cluster = Rc::clone(self);
-            spawn_local(async move {
-                let is_durable = cluster.save_history(bytes).await;
-                if let Some(guard) = cluster.guard_state.guard.borrow_mut().as_mut() {
-                    guard.saved(is_durable);
-                }
-            });
-        }
-        self.request_log_ends(actions.requests);
-        has_work
+        has_all != Some(false) || self.guard_state.cannot_save.get()
     }
 
-    fn request_log_ends(self: &Rc<Self>, requests: Vec<(BrokerId, Vec<TopicPartition>)>) {
-        let mut by_node = BTreeMap::<_, Vec<_>>::new();
-        for (node, partitions) in requests {
-            by_node.entry(node).or_default().push(partitions);
-        }
-
+    /// Sends one request for each list, unless the node is down or has earlier ones in flight.
+    pub(super) fn request_log_ends(
+        self: &Rc<Self>,
+        node: BrokerId,
+        lists: Vec<Vec<TopicPartition>>,
+    ) {
         let mut in_flight = self.guard_state.in_flight.borrow_mut();
         in_flight.retain(|_, task| !task.is_finished());
-        for (node, parts) in by_node {
-            if !self.peers.is_up(node) {
-                continue;
-            }
+        if !self.peers.is_up(node) || in_flight.contains_key(&node) {
+            return;
+        }
 
-            let cluster = Rc::clone(self);
-            let fetch_ends = async move {
-                for partitions in parts {
-                    let ends = cluster.fetch_log_ends(node, &partitions).await;
-                    let mut guard = cluster.guard_state.guard.borrow_mut();
-                    if let Some((guard, ends)) = guard.as_mut().zip(ends) {
-                        guard.on_log_ends(node, &partitions, &ends);
-                    }
+        let cluster = Rc::clone(self);
+        let fetch_ends = async move {
+            for partitions in lists {
+                if let Some(ends) = cluster.fetch_log_ends(node, &partitions).await {
+                    cluster.on_recovery_event(Event::LogEnds(node, partitions, ends));
                 }
-            };
-            in_flight
-                .entry(node)
-                .or_insert_with(|| spawn_local(fetch_ends));
+            }
+        };
+        in_flight.insert(node, spawn_local(fetch_ends));
+    }
+
+    /// Saves the [`OriginalMark`] of a node without peers.
+    pub(super) async fn mark_as_original(&self) {
+        let found = history::read(self.config.data());
+        if let Some(mark) = (self.partitions).with_shard(|shard| OriginalMark::of(shard, found))
+            && (!mark.needs_checkpoint || checkpoint(&self.partitions).await)
+        {
+            self.save_history(mark.bytes).await;
         }
     }
 
@@ -266,19 +139,10 @@ impl Cluster {
         written.is_ok()
     }
 
-    fn send_statuses(&self) {
-        let guard = self.guard_state.guard.borrow();
-        let Some(guard) = guard.as_ref() else {
-            return;
-        };
-
-        let statuses: Vec<_> = self.partitions.with_shard(|shard| {
-            let nodes = shard.linked_nodes();
-            nodes
-                .map(|node| (node, guard.status(shard, node)))
-                .collect()
-        });
-        for (node, mut status) in statuses {
+    pub(super) fn send_statuses(&self) {
+        let statuses = self
+            .with_recovery(|recovery| self.partitions.with_shard(|shard| recovery.statuses(shard)));
+        for (node, mut status) in statuses.unwrap_or_default() {
             status.is_starting = self.lifecycle.phase().is_starting();
             self.peers.notify(
                 node,
@@ -288,7 +152,7 @@ impl Cluster {
         }
     }
 
-    fn on_peer_status(&self, from: BrokerId, status: Status) {
+    fn on_peer_status(self: &Rc<Self>, from: BrokerId, status: Status) {
         let now = self.clock.tick();
         let until = if status.is_starting {
             now.after(STATUS_TIMEOUT)
@@ -300,13 +164,6 @@ impl Cluster {
             .borrow_mut()
             .insert(from, until);
 
-        if let Some(guard) = self.guard_state.guard.borrow_mut().as_mut()
-            && (self.partitions).with_shard(|shard| guard.on_status(shard, from, status, now))
-        {
-            tracing::warn!(
-                "this node was restored from an old copy: node {from} has seen a later state of it. \
-                 Its replicas do not vote until they have caught up"
-            );
-        }
+        self.on_recovery_event(Event::Status(from, Box::new(status)));
     }
 }

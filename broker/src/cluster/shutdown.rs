@@ -1,7 +1,9 @@
 //! Controlled shutdown: leadership moves before clients notice that the node stops.
 
+use std::rc::Rc;
 use std::time::Duration;
 
+use thalweg_cluster::node_recovery::Event;
 use thalweg_replica::Shard;
 use tokio::time::{Instant, sleep};
 
@@ -11,8 +13,8 @@ use crate::limits::{SHUTDOWN_CACHE_TIMEOUT, SHUTDOWN_TRANSFER_TIMEOUT};
 impl Cluster {
     /// Transfers the leadership of all replicated partitions, within a time limit. Returns when it
     /// began, if there was any to transfer.
-    pub(crate) async fn transfer_leadership(&self) -> Option<Instant> {
-        self.with_guard(|guard| guard.begin_stop(self.clock.now().tick));
+    pub(crate) async fn transfer_leadership(self: &Rc<Self>) -> Option<Instant> {
+        self.on_recovery_event(Event::ShutdownBegan);
         self.await_cached_syncs().await;
         let now = self.clock.now();
         let led = self.partitions.with_shard(|shard| {

@@ -3,11 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_cluster::node_recovery::{QUORUM_LOSS_TIMEOUT, named};
 use thalweg_model::BrokerId;
 
 use super::Cluster;
-use super::ways_out::named;
-use crate::limits::QUORUM_LOSS_TIMEOUT;
 
 impl Cluster {
     /// The evidence that a node is running although it is not live, with the cause if it is known.

@@ -8,19 +8,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use thalweg_cli::show_time;
-use thalweg_cluster::missing_voters::MissingVoters;
-use thalweg_cluster::rollback::HoldCause;
-use thalweg_metadata::MetadataImage;
-use thalweg_metadata::image::PartitionImage;
+use thalweg_cluster::node_recovery::{
+    QUORUM_LOSS_TIMEOUT, QuorumWait, Recovery, Remedy, named, offline_remedies, stored_partitions,
+};
 use thalweg_metadata::record::Role;
 use thalweg_model::{BrokerId, Tick, Timestamp, TopicPartition};
 use tokio::time::{sleep, timeout};
 
 use super::Cluster;
 use crate::lifecycle::Phase;
-use crate::limits::{
-    ELECTION_STALL_TIMEOUT, METADATA_STALL_TIMEOUT, OFFLINE_CHECK_INTERVAL, QUORUM_LOSS_TIMEOUT,
-};
+use crate::limits::OFFLINE_CHECK_INTERVAL;
 
 /// The way out of a wait for metadata that is known to be lost.
 pub(super) const RECOVER: &str =
@@ -31,49 +28,20 @@ pub(super) const RECOVER: &str =
 pub(super) struct Outage {
     /// What a node without a metadata log waits for.
     pub(super) discovery: RefCell<String>,
-    /// The nodes that run without a metadata log.
-    pub(super) empty_nodes: RefCell<BTreeSet<BrokerId>>,
-    /// Why a lost quorum cannot be recovered yet.
-    pub(super) recovery_obstacle: RefCell<Option<String>>,
     no_controller_since: Cell<Option<Tick>>,
-    /// See [`Cluster::is_stranded`].
-    is_stranded: Cell<bool>,
     /// Since when partitions have had no leader. Only the controller tracks them.
     leaderless_since: RefCell<BTreeMap<TopicPartition, Tick>>,
-}
-
-/// What gives an offline partition a leader.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Remedy {
-    StartNodes,
-    Elect,
-    ReplaceNodes,
 }
 
 /// Tracks how long the metadata log and the partitions have had no leader.
 pub(super) async fn watch_outage_loop(cluster: Rc<Cluster>) {
     let outage = &cluster.outage;
     let (mut have_leaders_changed, mut scanned_for) = (true, None);
-    let (mut metadata_end, mut progress_at) = (None, cluster.clock.tick());
     loop {
         let leaders_changed = cluster.leaders_changed();
         let now = cluster.clock.tick();
         let since = outage.no_controller_since.get().unwrap_or(now);
         (outage.no_controller_since).set(cluster.controller().is_none().then_some(since));
-
-        let end = cluster.metadata_end().map(|own| own.last);
-        let is_behind = cluster
-            .controller()
-            .is_some_and(|node| node != cluster.broker)
-            && !cluster.follower.borrow().is_current()
-            && !cluster.awaits_absent_node();
-        if !is_behind || end != metadata_end {
-            (metadata_end, progress_at) = (end, now);
-        }
-        let is_stranded = progress_at.after(METADATA_STALL_TIMEOUT) <= now;
-        if !outage.is_stranded.replace(is_stranded) && is_stranded {
-            tracing::warn!("{}", cluster.describe_no_controller());
-        }
 
         let before = outage.leaderless_since.take();
         let mut live = cluster.peer_ids.borrow().clone();
@@ -92,25 +60,6 @@ pub(super) async fn watch_outage_loop(cluster: Rc<Cluster>) {
         sleep(OFFLINE_CHECK_INTERVAL).await;
         have_leaders_changed = timeout(Duration::ZERO, leaders_changed).await.is_ok();
     }
-}
-
-/// The partitions of all topics except views, which have no replicas of their own.
-pub(super) fn stored_partitions(
-    image: &MetadataImage,
-) -> impl Iterator<Item = (TopicPartition, &PartitionImage)> {
-    let topics = image.topics().filter(|topic| topic.view_of.is_none());
-    topics.flat_map(|topic| {
-        topic.indexed().map(|(partition, stored)| {
-            let topic = topic.id;
-            (TopicPartition { topic, partition }, stored)
-        })
-    })
-}
-
-/// Formats nodes as `node 2, node 3`.
-pub(super) fn named(nodes: &BTreeSet<BrokerId>) -> String {
-    let names: Vec<_> = nodes.iter().map(|node| format!("node {node}")).collect();
-    names.join(", ")
 }
 
 /// The two ways out for a node whose logs differ from those with which the cluster has continued.
@@ -135,23 +84,6 @@ impl Cluster {
         })
     }
 
-    /// Why this node's data may be an old copy. A crash is no such cause.
-    pub(super) fn restore_evidence(&self) -> Option<HoldCause> {
-        let crashes = [
-            HoldCause::Crashed,
-            HoldCause::AllCrashed,
-            HoldCause::LostCache,
-        ];
-        let cause = self.with_guard(|guard| guard.cause());
-        cause.filter(|cause| !crashes.contains(cause))
-    }
-
-    /// Whether there is a controller whose metadata log does not reach this node: the two logs have
-    /// diverged, or the controller has forgotten that this node has joined.
-    pub(super) fn is_stranded(&self) -> bool {
-        self.outage.is_stranded.get()
-    }
-
     /// Whether a node runs that could become the controller.
     pub(super) fn reaches_candidate(&self) -> bool {
         let image = self.image();
@@ -160,14 +92,16 @@ impl Cluster {
         self.config.role() != Role::Broker || self.peer_ids.borrow().iter().any(may_lead)
     }
 
-    pub(super) fn awaits_absent_node(&self) -> bool {
-        let waiting = self.waiting_replicas().unwrap_or_default();
-        waiting.nodes.iter().any(|&node| self.is_absent(node))
+    /// See [`Recovery::awaited_absent`].
+    pub(super) fn awaited_absent(&self) -> BTreeSet<BrokerId> {
+        let view = self.view();
+        let absent = self.with_recovery(|recovery| recovery.awaited_absent(&view));
+        absent.unwrap_or_default()
     }
 
     /// Whether nothing shows that a node runs.
     pub(super) fn is_absent(&self, node: BrokerId) -> bool {
-        !self.is_live(node) && !self.outage.empty_nodes.borrow().contains(&node)
+        !self.is_live(node) && !self.empty_nodes().contains(&node)
     }
 
     /// Explains why replicas of this node do not vote, if some wait for other nodes.
@@ -175,8 +109,7 @@ impl Cluster {
         let waiting = self.waiting_replicas()?;
         let (cause, limits) = self.with_guard(|guard| (guard.cause(), guard.limits()))?;
         let (node, count) = (self.broker, waiting.replicas);
-        let mut absent = waiting.nodes.clone();
-        absent.retain(|&node| self.is_absent(node));
+        let absent = self.awaited_absent();
         if absent.is_empty() {
             return Some(format!(
                 "node {node} does not vote with {count} of its replicas until they have caught up, \
@@ -227,7 +160,7 @@ impl Cluster {
             return format!("node {node} has no metadata log yet; {discovery}");
         };
         if let Some(controller) = self.controller() {
-            if self.is_stranded() {
+            if self.with_recovery(Recovery::is_stranded) == Some(true) {
                 return format!(
                     "node {node} cannot follow the controller, node {controller}, which may have been \
                      restored from an old copy: do not wipe the data of node {node}. {}",
@@ -237,89 +170,59 @@ impl Cluster {
             return format!("node {node} is catching up with the controller, node {controller}");
         }
 
-        let (voters, given_up) = (self.metadata_voters(), self.given_up());
-        let mut absent = voters.clone();
-        absent.retain(|&voter| self.is_absent(voter) && !given_up.contains(&voter));
-        let lacks_majority = MissingVoters::of(&voters, |voter| self.is_live(voter)).is_some();
-        let obstacle = self.outage.recovery_obstacle.borrow().clone();
+        let view = self.view();
+        let found = self.with_recovery(|it| (it.absent_voters(&view), it.quorum_wait(&view, &own)));
+        let (absent, wait) = found.unwrap_or_else(|| (BTreeSet::new(), QuorumWait::Unknown));
         let cause = if let Some(advice) = self.advise_repair_of_links(&absent) {
             format!("it cannot reach all voters of the metadata quorum. {advice}")
         } else if let Some(cause) = self.describe_one_way_links() {
             cause
-        } else if !absent.is_empty() && !self.reaches_candidate() {
-            format!(
-                "it is waiting for a majority of the metadata quorum, without a time limit. Start \
-                 {} with its data. If the data of all controllers is lost, {RECOVER}",
-                named(&absent)
-            )
-        } else if lacks_majority && !absent.is_empty() {
-            format!(
-                "it is waiting for a majority of the metadata quorum, without a time limit. {}",
-                self.start_or_give_up(&absent)
-            )
-        } else if let Some(obstacle) = obstacle {
-            obstacle
-        } else if lacks_majority {
-            format!(
-                "a majority of the metadata quorum is lost. If no node recovers it within a minute, \
-                 {RECOVER}"
-            )
         } else {
-            let state = if own.is_restrained {
-                "this node does not vote yet"
-            } else {
-                "has not elected one yet"
-            };
-            let remedy = if !absent.is_empty() {
-                self.start_or_give_up(&absent)
-            } else if let Some(cause) = self.restore_evidence().filter(|_| own.is_restrained) {
-                format!(
-                    "Its log may be incomplete, because {cause}. If that lasts for a minute, {RECOVER}"
-                )
-            } else {
-                "The logs of the voters say what they wait for".to_owned()
-            };
-            format!("a majority of the metadata quorum runs, but {state}. {remedy}")
+            self.describe_quorum_wait(wait, &absent, own.is_restrained)
         };
         format!("node {node} has no controller: {cause}")
     }
 
+    fn describe_quorum_wait(
+        &self,
+        wait: QuorumWait,
+        absent: &BTreeSet<BrokerId>,
+        is_held: bool,
+    ) -> String {
+        let waits = "it is waiting for a majority of the metadata quorum, without a time limit";
+        let runs = if is_held {
+            "a majority of the metadata quorum runs, but this node does not vote yet"
+        } else {
+            "a majority of the metadata quorum runs, but has not elected one yet"
+        };
+        match wait {
+            QuorumWait::NoCandidate => format!(
+                "{waits}. Start {} with its data. If the data of all controllers is lost, {RECOVER}",
+                named(absent)
+            ),
+            QuorumWait::NoMajority => format!("{waits}. {}", self.start_or_give_up(absent)),
+            QuorumWait::Obstacle(obstacle) => obstacle,
+            QuorumWait::Lost => format!(
+                "a majority of the metadata quorum is lost. If no node recovers it within a minute, \
+                 {RECOVER}"
+            ),
+            QuorumWait::AbsentVoters => format!("{runs}. {}", self.start_or_give_up(absent)),
+            QuorumWait::Restored(cause) => format!(
+                "{runs}. Its log may be incomplete, because {cause}. If that lasts for a minute, {RECOVER}"
+            ),
+            QuorumWait::Unknown => format!("{runs}. The logs of the voters say what they wait for"),
+        }
+    }
+
     /// Counts the partitions that will get no leader without an operator, and says what to do.
     pub(super) fn describe_offline_partitions(&self) -> (usize, String) {
-        let (image, given_up, now) = (self.image(), self.given_up(), self.clock.tick());
-        let mut groups = BTreeMap::<Remedy, (usize, BTreeSet<BrokerId>)>::new();
-        let mut awaits_nodes = false;
-        for (&id, &since) in self.outage.leaderless_since.borrow().iter() {
-            let partition = image
-                .partition(id)
-                .filter(|_| !self.has_available_leader(id));
-            let Some(partition) = partition.filter(|_| since.after(QUORUM_LOSS_TIMEOUT) <= now)
-            else {
-                continue;
-            };
-
-            let replicas = partition.settled_replicas();
-            let kept = replicas.iter().filter(|replica| !image.is_lost(replica));
-            let (running, down): (BTreeSet<_>, BTreeSet<_>) = kept
-                .map(|replica| replica.broker)
-                .partition(|&node| self.is_live(node));
-            let awaited = &down - &given_up;
-            awaits_nodes |= !awaited.is_empty();
-            let is_electing = partition.unclean.is_some_and(|elected| elected.is_pending);
-            let may_elect = 2 * running.len() > replicas.len() || is_electing;
-            let (remedy, nodes) = if may_elect && now < since.after(ELECTION_STALL_TIMEOUT) {
-                continue;
-            } else if !awaited.is_empty() {
-                (Remedy::StartNodes, awaited)
-            } else if partition.brokers().any(|node| self.is_live(node)) {
-                (Remedy::Elect, BTreeSet::new())
-            } else {
-                (Remedy::ReplaceNodes, partition.brokers().collect())
-            };
-            let (count, all_nodes) = groups.entry(remedy).or_default();
-            *count += 1;
-            all_nodes.extend(nodes);
-        }
+        let (now, since) = (self.clock.tick(), self.outage.leaderless_since.borrow());
+        let leaderless = since
+            .iter()
+            .filter(|(id, _)| !self.has_available_leader(**id));
+        let leaderless = leaderless.map(|(&id, &since)| (id, now.since(since)));
+        let live = self.view().live;
+        let groups = offline_remedies(&self.image(), leaderless, &live, &self.given_up());
 
         let sentences = groups.iter().map(|(remedy, (count, nodes))| match remedy {
             Remedy::StartNodes => format!(
@@ -327,8 +230,7 @@ impl Cluster {
                 named(nodes),
                 self.start_or_give_up(nodes)
             ),
-            // The command would also elect leaders for the partitions that can still be saved.
-            Remedy::Elect if awaits_nodes => format!(
+            Remedy::ElectLater => format!(
                 "{count} partitions need an unclean election, once no others wait for a node"
             ),
             Remedy::Elect => format!(

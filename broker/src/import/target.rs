@@ -7,14 +7,13 @@ use std::path::Path;
 use thalweg_cli::ImportFailure;
 use thalweg_cluster::metadata_log;
 use thalweg_log::LogConfig;
-use thalweg_log::adopted::{Adoption, ForeignSegment};
 use thalweg_log::disk::RealDisk;
 use thalweg_log::partition::LogState;
 use thalweg_metadata::MetadataRecord;
 use thalweg_metadata::config::ConfigResource;
 use thalweg_metadata::image::FOUNDING_REPLICA;
 use thalweg_metadata::record::{PartitionPlaced, ProducerIdsAllocated, Replica, TopicCreated};
-use thalweg_model::{BrokerId, LeaderEpoch, Offset, ProducerId, ReplicaId, Uuid};
+use thalweg_model::{BrokerId, ProducerId, ReplicaId, Uuid};
 use thalweg_replica::{AdoptedPartition, PartitionSpec, adopt};
 
 use super::catalog::{Catalog, TOPIC};
@@ -29,9 +28,6 @@ use crate::storage::staging::StagingDir;
 
 /// The one replica that each partition has.
 const REPLICA: ReplicaId = ReplicaId(1);
-
-/// Metadata records per batch: about 100 KiB.
-const RECORDS_PER_BATCH: usize = 1000;
 
 /// Space needed besides the records: for the journal, the indexes and the first minutes of traffic.
 const HEADROOM_BYTES: u64 = 256 << 20;
@@ -159,6 +155,8 @@ impl Content {
     ) -> Result<Option<String>, PartitionError> {
         let spec = self.spec(topic, partition);
         let dir = root.join(spec.directory());
+        // This fails if the file system ignores case, and another topic's name differs only in that.
+        fs::create_dir(&dir)?;
         let ImportedLog { log, torn } =
             partition
                 .files
@@ -238,28 +236,8 @@ pub(crate) fn write_metadata_log(
     dir: &Path,
     now: thalweg_model::Timestamp,
 ) -> Result<LogState, ImportFailure> {
-    let topic = metadata_log::METADATA_PARTITION.topic;
-    let (mut bytes, mut next) = (Vec::new(), Offset::ZERO);
-    for records in records.chunks(RECORDS_PER_BATCH) {
-        let batch = MetadataRecord::to_batch(records, now);
-        let batch = batch.map_err(|error| cannot_write(&error))?;
-        let batch = batch.assign(next, LeaderEpoch::ZERO);
-        next = batch.header().next_offset();
-        bytes.extend_from_slice(batch.bytes());
-    }
-
-    let written = || -> Result<LogState, thalweg_log::adopted::AdoptError> {
-        let mut log = Adoption::begin(RealDisk::default(), (dir.to_path_buf(), topic), None, None)?;
-        fs::write(log.log_path(Offset::ZERO), &bytes)?;
-        let segment = ForeignSegment {
-            base: Offset::ZERO,
-            written: now,
-            aborted: None,
-        };
-        log.add_segment(&segment, None, &mut |_| ())?;
-        Ok(log.finish(Offset::ZERO, LeaderEpoch::ZERO)?)
-    };
-    written().map_err(|error| cannot_write(&error))
+    metadata_log::write(&RealDisk::default(), records, dir, now)
+        .map_err(|error| cannot_write(&error))
 }
 
 /// Checks that the target has enough free space. Reflinked copies need none.

@@ -12,6 +12,8 @@
 //! ([`clock_skew`]). The messages between nodes are in [`message`], and their transport in
 //! [`peer`].
 //!
+//! After a start, `node_recovery` decides when the replicas may vote, and what ends an outage.
+//!
 //! The controller also runs the [`balancer`], and a node in [`maintenance`] hands over what it leads.
 
 mod append_outcome;
@@ -33,6 +35,8 @@ pub mod metadata_log;
 pub mod missing_voters;
 #[doc(hidden)]
 pub mod node_ids;
+#[doc(hidden)]
+pub mod node_recovery;
 pub mod peer;
 pub mod preferred;
 pub mod quorum_loss;
@@ -45,6 +49,8 @@ pub mod remains;
 pub mod rollback;
 pub mod snapshot;
 pub mod sole_voter;
+#[doc(hidden)]
+pub mod survivors;
 pub mod unclean;
 pub mod upkeep;
 

@@ -1,11 +1,19 @@
 //! The name, id and log settings of the partition that holds the metadata log.
 
-use thalweg_log::disk::Disk;
+use std::io;
+use std::path::Path;
+
+use thalweg_log::adopted::{AdoptError, Adoption, ForeignSegment};
+use thalweg_log::disk::{Disk, DiskFile, OpenMode};
+use thalweg_log::partition::LogState;
 use thalweg_log::{GroupId, LogConfig};
+use thalweg_metadata::MetadataRecord;
 use thalweg_metadata::image::{FOUNDING_REPLICA, Quorum, node_of_replica};
 use thalweg_model::defect::{self, Defect};
-use thalweg_model::{BrokerId, Now, PartitionIndex, ReplicaId, TopicPartition, Uuid};
-use thalweg_replica::{PartitionSpec, PeerMessage, Shard};
+use thalweg_model::{
+    BrokerId, LeaderEpoch, Now, Offset, PartitionIndex, ReplicaId, Timestamp, TopicPartition, Uuid,
+};
+use thalweg_replica::{LogEnd, PartitionSpec, PeerMessage, Shard};
 
 /// Name of the metadata log, as Kafka has it.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -15,6 +23,9 @@ pub const METADATA_PARTITION: TopicPartition = TopicPartition {
     topic: Uuid::from_bytes([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]),
     partition: PartitionIndex(0),
 };
+
+/// Records in each batch of a log that is written at once: about 100 KiB.
+const RECORDS_PER_BATCH: usize = 1000;
 
 /// The spec of a node's replica of the metadata log. `founder` is the node of the log's first
 /// replica.
@@ -52,6 +63,44 @@ pub fn find<D: Disk>(shard: &Shard<D>) -> Option<(GroupId, PartitionSpec)> {
         spec.config.retention_ms = Some(7 * 24 * 3_600_000);
     }
     Some((group, spec))
+}
+
+/// The end of the node's replica of the metadata log.
+pub(crate) fn end<D: Disk>(shard: &Shard<D>) -> Option<LogEnd> {
+    shard.log_end(shard.local_replica(METADATA_PARTITION)?.0)
+}
+
+/// Writes a metadata log with these records into a new directory. The caller syncs it.
+///
+/// # Errors
+/// A record is too large, or the disk fails.
+#[doc(hidden)]
+pub fn write<D: Disk>(
+    disk: &D,
+    records: &[MetadataRecord],
+    dir: &Path,
+    now: Timestamp,
+) -> Result<LogState, AdoptError> {
+    let (mut bytes, mut next) = (Vec::new(), Offset::ZERO);
+    for records in records.chunks(RECORDS_PER_BATCH) {
+        let batch = MetadataRecord::to_batch(records, now).map_err(io::Error::other)?;
+        let batch = batch.assign(next, LeaderEpoch::ZERO);
+        next = batch.header().next_offset();
+        bytes.extend_from_slice(batch.bytes());
+    }
+
+    let place = (dir.to_path_buf(), METADATA_PARTITION.topic);
+    let mut log = Adoption::begin(disk.clone(), place, None, None)?;
+    let file = disk.open(&log.log_path(Offset::ZERO), OpenMode::Create)?;
+    file.set_len(0)?;
+    file.write_all_at(&bytes, 0)?;
+    let segment = ForeignSegment {
+        base: Offset::ZERO,
+        written: now,
+        aborted: None,
+    };
+    log.add_segment(&segment, None, &mut |_| ())?;
+    Ok(log.finish(Offset::ZERO, LeaderEpoch::ZERO)?)
 }
 
 /// Gives a shard the voters and observers of the metadata log, as the log itself records them.

@@ -1,0 +1,127 @@
+//! Takes back a node without which the cluster has continued (ADR 0047). Its diverged replicas are
+//! replaced once it was given up, and their files are quarantined.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use thalweg_log::disk::Disk;
+use thalweg_metadata::MetadataImage;
+use thalweg_model::{LogIndex, Term, Tick, TopicPartition};
+use thalweg_replica::{Conflicts, Shard};
+
+use super::{Action, ClusterView, Notice, Recovery};
+use crate::Follower;
+use crate::message::{Damaged, DamagedReplica};
+use crate::metadata_log::{self, METADATA_PARTITION};
+use crate::reassignment::Obsolete;
+use crate::unclean::PARTITIONS_MAX;
+
+/// A starting node whose metadata log has not grown for this long, although there is a controller,
+/// cannot follow that controller.
+const METADATA_STALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Whether the metadata log of a starting node grows.
+#[derive(Debug, Default)]
+pub(super) struct MetadataProgress {
+    end: Option<(Term, LogIndex)>,
+    /// When the log last grew, or had no reason to.
+    at: Tick,
+    is_stranded: bool,
+}
+
+impl Recovery {
+    /// Whether there is a controller whose metadata log does not reach this node: the two logs have
+    /// diverged, or the controller has forgotten that this node has joined.
+    #[must_use]
+    pub fn is_stranded(&self) -> bool {
+        self.progress.is_stranded
+    }
+
+    /// The partitions whose replicas here have diverged, if this node was given up.
+    #[must_use]
+    pub fn overruled<D: Disk>(&self, shard: &Shard<D>) -> BTreeSet<TopicPartition> {
+        let replicas = self.guard.overruled(shard).into_iter();
+        replicas.map(|(partition, _)| partition).collect()
+    }
+
+    pub(super) fn check_progress<D: Disk>(
+        &mut self,
+        shard: &Shard<D>,
+        follower: &Follower,
+        view: &ClusterView,
+        now: Tick,
+    ) -> Option<Action> {
+        let end = metadata_log::end(shard).map(|own| own.last);
+        let is_behind = view.controller.is_some_and(|node| node != self.node)
+            && !follower.is_current()
+            && self.awaited_absent(view).is_empty();
+        let progress = &mut self.progress;
+        if !is_behind || end != progress.end {
+            (progress.end, progress.at) = (end, now);
+        }
+        let was_stranded = progress.is_stranded;
+        progress.is_stranded = progress.at.after(METADATA_STALL_TIMEOUT) <= now;
+        (progress.is_stranded && !was_stranded).then_some(Action::Report(Notice::Stranded))
+    }
+
+    pub(super) fn replace_overruled<D: Disk>(
+        &self,
+        shard: &Shard<D>,
+        image: &MetadataImage,
+        led: &BTreeSet<TopicPartition>,
+    ) -> Option<Action> {
+        let overruled = self.guard.overruled(shard);
+        if self.is_stranded() && self.guard.is_overruled()
+            || overruled.iter().any(|&(id, _)| id == METADATA_PARTITION)
+        {
+            let cause = "this node was given up, and the metadata has changed since";
+            return Some(Action::Rejoin(cause.to_owned()));
+        }
+
+        let due = overruled.into_iter().filter(|&(id, own)| {
+            let mut replicas = image.partition(id).into_iter().flat_map(|it| &it.replicas);
+            replicas.any(|replica| replica.id == own && !image.is_lost(replica))
+                && led.contains(&id)
+        });
+        let replicas: Vec<_> = due.take(PARTITIONS_MAX).map(DamagedReplica::from).collect();
+        (!replicas.is_empty()).then_some(Action::ReplaceOverruled(Damaged { replicas }))
+    }
+}
+
+/// The result of [`drop_obsolete`].
+#[derive(Debug, Default)]
+pub struct DroppedReplicas {
+    /// The directories that will be kept. Each is named again until its replica is removed.
+    pub quarantined: Vec<String>,
+    /// The partitions that may now get new replicas here.
+    pub removed: Vec<TopicPartition>,
+}
+
+/// Removes the replicas without a place in the metadata that are due. It keeps the files of those
+/// that may have the only copy of committed records.
+pub fn drop_obsolete<D: Disk>(
+    shard: &mut Shard<D>,
+    follower: &Follower,
+    obsolete: &mut Obsolete,
+    now: Tick,
+) -> DroppedReplicas {
+    let mut dropped = DroppedReplicas::default();
+    if shard.conflicts() == Conflicts::Postpone {
+        return dropped;
+    }
+
+    let mut groups: Vec<_> = obsolete.groups().collect();
+    if shard.conflicts() == Conflicts::Keep && follower.is_current() {
+        let is_unknown = |id| id != METADATA_PARTITION && follower.image().partition(id).is_none();
+        let held = shard.restrained().into_iter();
+        groups.extend(held.filter(|&group| shard.partition_of(group).is_some_and(is_unknown)));
+    }
+    for group in groups {
+        if let Some(name) = shard.quarantine(group) {
+            obsolete.schedule_removal(&[group], now);
+            dropped.quarantined.push(name);
+        }
+    }
+    dropped.removed = obsolete.drop_due(shard, now);
+    dropped
+}

@@ -1,0 +1,204 @@
+//! Plans how a cluster continues from the disks that survived (ADR 0036). `thalweg recover` and the
+//! simulator then give each survivor a metadata log with the result.
+
+mod node;
+
+use std::collections::BTreeSet;
+use std::io;
+
+use thalweg_log::disk::Disk;
+use thalweg_metadata::config::StaticConfigs;
+use thalweg_metadata::controller::UncleanChoice;
+use thalweg_metadata::image::ReplayError;
+use thalweg_metadata::{Controller, MetadataImage};
+use thalweg_model::{BrokerId, Term, Timestamp, TopicPartition};
+
+pub use self::node::StoppedNode;
+use crate::metadata_log::METADATA_PARTITION;
+use crate::node_recovery::{named, stored_partitions};
+use crate::recovery::succeeds;
+use crate::remains::{self, Inspection, Report};
+use crate::rollback::term_of_election;
+use crate::unclean::{self, Survival};
+use crate::{FollowError, committed};
+
+/// Why a cluster cannot continue from the given directories.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoverError {
+    /// There are none.
+    #[error("no data directory is given")]
+    NoDirectory,
+    /// A directory has no metadata log.
+    #[error("it has no usable metadata log: leave it out")]
+    NoMetadata,
+    /// A metadata log does not say which cluster it belongs to.
+    #[error(
+        "its metadata log is empty or has lost its beginning: leave it out, or see `thalweg repair`"
+    )]
+    IncompleteMetadata,
+    /// A node is given twice.
+    #[error("two directories belong to node {0}")]
+    Duplicate(BrokerId),
+    /// Their founding ids are unrelated.
+    #[error("the directories belong to different clusters")]
+    DifferentClusters,
+    /// The operator has to choose between two histories.
+    #[error(
+        "a node was restored from an old copy, and {log} of node {newest} has diverged from that of \
+         {names}. To keep the state of {names}, leave out node {newest}. To keep the state of node \
+         {newest}, leave out {names}. Do not wipe the data that you leave out",
+        names = named(.others)
+    )]
+    Diverged {
+        /// Which log it is, in words.
+        log: String,
+        /// The node whose log has the latest term.
+        newest: BrokerId,
+        /// The nodes with committed records that it lacks.
+        others: BTreeSet<BrokerId>,
+    },
+    /// The remains of a replica cannot be read.
+    #[error("cannot read the data directory of node {0}")]
+    Remains(BrokerId, #[source] io::Error),
+    /// A metadata log cannot be read.
+    #[error(transparent)]
+    Read(#[from] committed::ReadError),
+    /// A metadata log cannot be replayed.
+    #[error(transparent)]
+    Follow(#[from] FollowError),
+    /// The metadata contradicts the recovery's records.
+    #[error(transparent)]
+    Replay(#[from] ReplayError),
+}
+
+/// How the cluster continues.
+#[derive(Debug)]
+pub struct RecoveryPlan {
+    /// The node whose metadata is used.
+    pub source: BrokerId,
+    /// The new metadata.
+    pub image: MetadataImage,
+    /// The unclean elections in it.
+    pub elections: Vec<(UncleanChoice, Survival)>,
+}
+
+/// Makes a cluster of these nodes, and gives up all others.
+///
+/// # Errors
+/// The nodes have no common history, or their files cannot be read.
+pub fn plan<D: Disk>(
+    nodes: &mut [StoppedNode<D>],
+    now: Timestamp,
+) -> Result<RecoveryPlan, RecoverError> {
+    let source = newest(nodes)?.survivor.node;
+    ensure_one_history(nodes, source)?;
+
+    let survivors: Vec<_> = nodes.iter().map(|stopped| stopped.survivor).collect();
+    let is_lost = |node| survivors.iter().all(|survivor| survivor.node != node);
+    let image = newest(nodes)?.recovered_image(&survivors, is_lost, now)?;
+    let elections = elections(&image, nodes)?;
+    let choices: Vec<_> = elections.iter().map(|&(choice, _)| choice).collect();
+    let elected = Controller::new(&image, source, &StaticConfigs::default())
+        .elect_unclean_with(&choices, &|known| term_of_election(known, now));
+    let (image, _) = image.apply(&elected.records)?;
+    Ok(RecoveryPlan {
+        source,
+        image,
+        elections,
+    })
+}
+
+/// The node with the newest metadata log. One that an interrupted run has written is newer than any
+/// other.
+fn newest<D: Disk>(nodes: &[StoppedNode<D>]) -> Result<&StoppedNode<D>, RecoverError> {
+    let last = |node: &StoppedNode<D>| node.log_end(METADATA_PARTITION).map(|end| end.last);
+    let mut best = nodes.first().ok_or(RecoverError::NoDirectory)?;
+    let mut seen = BTreeSet::new();
+    for node in nodes {
+        let (id, own, other) = (node.survivor.node, node.founding_id(), best.founding_id());
+        if !seen.insert(id) {
+            return Err(RecoverError::Duplicate(id));
+        }
+        if own != other && !succeeds(own, other) && !succeeds(other, own) {
+            return Err(RecoverError::DifferentClusters);
+        }
+        if succeeds(own, other) || own == other && last(node) > last(best) {
+            best = node;
+        }
+    }
+    Ok(best)
+}
+
+/// Refuses to choose between two histories of the metadata. The log of a restored controller that
+/// has led again has the latest term, but lacks what was committed after its backup.
+fn ensure_one_history<D: Disk>(
+    nodes: &mut [StoppedNode<D>],
+    source: BrokerId,
+) -> Result<(), RecoverError> {
+    let (mut newest, rest): (Vec<_>, Vec<_>) = nodes
+        .iter_mut()
+        .partition(|stopped| stopped.survivor.node == source);
+    let newest = newest.pop().ok_or(RecoverError::NoDirectory)?;
+    let mut others = BTreeSet::new();
+    for node in rest {
+        if node.has_diverged_from(newest)? {
+            others.insert(node.survivor.node);
+        }
+    }
+    if others.is_empty() {
+        return Ok(());
+    }
+    Err(RecoverError::Diverged {
+        log: "the metadata".to_owned(),
+        newest: source,
+        others,
+    })
+}
+
+/// Chooses leaders for the partitions that have no quorum among the survivors.
+fn elections<D: Disk>(
+    image: &MetadataImage,
+    nodes: &[StoppedNode<D>],
+) -> Result<Vec<(UncleanChoice, Survival)>, RecoverError> {
+    let is_broker = |stopped: &&StoppedNode<D>| image.broker(stopped.survivor.node).is_some();
+    let brokers: Vec<_> = nodes.iter().filter(is_broker).collect();
+    let mut elections = Vec::new();
+    for (id, partition) in stored_partitions(image) {
+        let ends = brokers.iter().map(|it| (it.survivor.node, it.log_end(id)));
+        let ends: Vec<_> = ends.collect();
+        if let Some((_, Survival::Quorum)) = unclean::choose((id, partition), &ends) {
+            continue;
+        }
+
+        let empty_replica = || {
+            let next = brokers.get(elections.len().checked_rem(brokers.len())?)?;
+            let choice = UncleanChoice {
+                partition: id,
+                next_replica: partition.next_replica(),
+                broker: next.survivor.node,
+                replica: None,
+                term: Term(0),
+            };
+            Some((choice, Survival::Nothing))
+        };
+        let chosen = remains::choose((id, partition), &ends, &inspect(image, &brokers, id)?);
+        let chosen = chosen.or_else(empty_replica);
+        elections.extend(chosen.filter(|&(_, survival)| survival != Survival::Quorum));
+    }
+    Ok(elections)
+}
+
+/// Reads what the nodes can salvage of a partition.
+fn inspect<D: Disk>(
+    image: &MetadataImage,
+    nodes: &[&StoppedNode<D>],
+    id: TopicPartition,
+) -> Result<Vec<(BrokerId, Report)>, RecoverError> {
+    let reports = nodes.iter().filter_map(|stopped| {
+        let node = stopped.survivor.node;
+        let report = Inspection::of(&stopped.shard, image, id)?.perform();
+        let report = report.map_err(|error| RecoverError::Remains(node, error));
+        Some(report.map(|report| (node, report)))
+    });
+    reports.collect()
+}
