@@ -197,6 +197,14 @@ defects! {
     VotesAfterLosingCache,
     /// The entries in the write cache are ignored after a process was killed.
     CacheNotRestored,
+    /// A node forgets its restore while the files of a replica are missing.
+    RestoreOfDamagedForgotten,
+    /// A restored replica takes a damaged replica for an empty one.
+    DamagedReplicaNotAwaited,
+    /// A restored sole voter leads before the nodes that have more could prove its rollback.
+    ProofNotAwaited,
+    /// A damaged replica of two is replaced although the other one was restored.
+    ReplacedByRestoredPartner,
 }
 
 #[cfg(not(feature = "defects"))]

@@ -6,6 +6,7 @@ use thalweg_cluster::discovery::Wish;
 use thalweg_cluster::message::{Answer, Question};
 use thalweg_cluster::rollback::Status;
 use thalweg_cluster::unclean::LogEnds;
+use thalweg_metadata::MetadataImage;
 use thalweg_model::{TopicPartition, Uuid};
 
 /// Identifies a cluster by its cluster id and its founding id.
@@ -13,6 +14,15 @@ use thalweg_model::{TopicPartition, Uuid};
 pub(crate) struct ClusterName {
     pub(crate) id: String,
     pub(crate) founding: Uuid,
+}
+
+impl ClusterName {
+    pub(crate) fn of(image: &MetadataImage) -> Option<Self> {
+        Some(Self {
+            id: image.cluster_id()?.to_owned(),
+            founding: image.quorum().founding_id()?,
+        })
+    }
 }
 
 #[derive(Clone, Debug)]

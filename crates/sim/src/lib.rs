@@ -14,6 +14,7 @@ mod clients;
 mod cluster_state;
 mod control_message;
 mod corruption;
+mod drill;
 mod election_scenarios;
 mod failover;
 mod final_checks;
@@ -26,6 +27,7 @@ mod nemesis;
 mod network;
 mod node;
 mod oracle;
+mod peers;
 mod power_loss;
 mod quiescence;
 mod racks;
@@ -51,6 +53,10 @@ mod write_caching;
 pub use balancing::{Model, Thread, check_balancer};
 #[doc(hidden)]
 pub use busy::keep_busy_leaders;
+#[doc(hidden)]
+pub use drill::{
+    DrillOutcome, recover_restored_and_intact, restore_beside_damaged_partner, run_drill,
+};
 #[doc(hidden)]
 pub use election_scenarios::{elect_corrupt_replica, elect_damaged_replica, elect_stale_replica};
 pub use late_assignment::commit_assignment_late;

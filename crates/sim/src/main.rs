@@ -13,13 +13,14 @@ use std::thread;
 use std::time::Duration;
 
 use thalweg_sim::{
-    Outcome, Plan, PowerLoss, Progress, Workload, check_balancer, power_loss, run, run_eagerly,
-    run_with_write_caching,
+    Outcome, Plan, PowerLoss, Progress, Workload, check_balancer, power_loss, run, run_drill,
+    run_eagerly, run_with_write_caching,
 };
 
 const USAGE: &str = "usage: thalweg-sim [--seeds N] [--from SEED] [--nodes N] [--seconds N] [--workload mixed|contest|moves|tight|lag|groups|compaction|pairs|production|bulk|large|balance]
        thalweg-sim --balancer [--seeds N] [--from SEED]
        thalweg-sim --write-caching [--seeds N] [--from SEED] [--nodes N] [--seconds N] [--trace]
+       thalweg-sim --drills [--seeds N] [--from SEED] [--trace]
        thalweg-sim --seed SEED [--nodes N] [--workload W] [--eager] [--trace]
        thalweg-sim --power-loss [--seed SEED] [--operations N] [--images N] [--threads N]";
 
@@ -33,6 +34,7 @@ enum Mode {
     /// A workload on nodes that send the messages of release 0.4.0.
     Eager,
     WriteCaching,
+    Drills,
     PowerLoss,
     Balancer,
 }
@@ -42,6 +44,7 @@ impl Mode {
         match flag {
             "--eager" => Some(Self::Eager),
             "--write-caching" => Some(Self::WriteCaching),
+            "--drills" => Some(Self::Drills),
             "--power-loss" => Some(Self::PowerLoss),
             "--balancer" => Some(Self::Balancer),
             _ => None,
@@ -67,7 +70,7 @@ struct Args {
 fn main() -> ExitCode {
     match parse(std::env::args().skip(1)) {
         Some(args) => match args.mode {
-            Mode::Workload | Mode::Eager | Mode::WriteCaching => run_all(&args),
+            Mode::Workload | Mode::Eager | Mode::WriteCaching | Mode::Drills => run_all(&args),
             Mode::PowerLoss => run_power_loss(&args),
             Mode::Balancer => run_balancer(&args),
         },
@@ -213,8 +216,13 @@ fn run_all(args: &Args) -> ExitCode {
     let (mut flips, mut elections, mut given_up, mut partitions) = (0, 0, 0, 0);
     let (mut bulk_seeds, mut bulk_bytes, mut moves) = (0, 0, 0);
     let (mut cached, mut survivals, mut losses) = (0, 0, 0);
-    let mut run_seed = |plan| {
-        if args.mode == Mode::Eager {
+    let mut unprotected = 0;
+    let mut run_seed = |plan: Plan| {
+        if args.mode == Mode::Drills {
+            let result = run_drill(plan.seed, plan.traced);
+            unprotected += result.unprotected;
+            return result.outcome;
+        } else if args.mode == Mode::Eager {
             return run_eagerly(plan);
         } else if args.mode != Mode::WriteCaching {
             return run(plan);
@@ -274,6 +282,11 @@ fn run_all(args: &Args) -> ExitCode {
             "{cached} records were readable before their sync; {survivals} new leaders kept such records, and {losses} lacked some after a power loss of a majority"
         );
     }
+    if args.mode == Mode::Drills {
+        println!(
+            "{restores} stale disks; {unprotected} batches met a condition for a loss (ADR 0047)"
+        );
+    }
     if args.workload == Workload::Balance {
         println!("{moves} moves of the balancer");
     }
@@ -305,7 +318,7 @@ fn report(plan: Plan, mode: Mode, outcome: &Outcome) -> bool {
     let Some(violation) = &outcome.violation else {
         return true;
     };
-    println!("seed {seed}, {nodes} nodes: {violation}");
+    println!("seed {seed}: {violation}");
     println!("  replay: {}", replay_command(plan, mode));
     false
 }
@@ -318,6 +331,9 @@ fn replay_command(plan: Plan, mode: Mode) -> String {
         seconds_max,
         ..
     } = plan;
+    if mode == Mode::Drills {
+        return format!("cargo xtask sim --drills --seed {seed} --trace");
+    }
     let seconds = match seconds_max {
         Plan::WITHOUT_END => String::new(),
         seconds => format!(" --seconds {seconds}"),

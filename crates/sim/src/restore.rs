@@ -113,9 +113,9 @@ impl World {
     }
 
     pub(crate) fn is_being_restored(&self, id: BrokerId) -> bool {
-        self.restore
-            .as_ref()
-            .is_some_and(|restore| restore.node == id)
+        let restore = self.restore.as_ref();
+        restore.is_some_and(|restore| restore.node == id)
+            || self.swarm.is_drill && self.restores > 0
     }
 
     /// Called when a node becomes leader. If it lacks committed records under the second condition

@@ -104,7 +104,7 @@ pub fn give_up_after_blackout(seed: u64) -> Outcome {
         world.phase(&[FIRST, RESTORED, THIRD], &[])?;
         world.phase_without_leader(&survivors)?;
         // Only one survivor has stored the decision when the power fails again.
-        world.node(RESTORED).give_up(FIRST);
+        world.give_up(RESTORED, FIRST);
         world.phase_without_leader(&[])?;
         world.phase(&survivors, &survivors)?;
         world.give_up_on(THIRD, FIRST)?;
@@ -273,7 +273,7 @@ impl World {
 
     /// Makes a survivor give up a node, and checks that the topic then gets a leader.
     fn give_up_on(&mut self, survivor: BrokerId, lost: BrokerId) -> Result<(), Violation> {
-        self.node(survivor).give_up(lost);
+        self.give_up(survivor, lost);
         self.run_until(self.schedule.now().0 + 2 * PHASE_US)?;
         if self.has_leader() {
             return Ok(());

@@ -98,6 +98,8 @@ pub(crate) struct Swarm {
     /// Topics have one to three replicas, a partition may be lost with its only one, and the ISR is
     /// checked.
     pub(crate) production: bool,
+    /// The run is a drill, which has correct clocks and checks of its own.
+    pub(crate) is_drill: bool,
     /// Nodes are restarted from older copies of their disks.
     pub(crate) stale_disks: bool,
     /// Disks hang, or are short of space, for many seconds.
@@ -247,6 +249,7 @@ impl Swarm {
             forms_first: false,
             pairs: false,
             production: false,
+            is_drill: false,
             stale_disks: false,
             degraded_disks: false,
             flips: false,

@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 
 use thalweg_cluster::remains;
 use thalweg_cluster::unclean::Survival;
-use thalweg_metadata::image::UncleanLeader;
+use thalweg_metadata::image::{MetadataImage, UncleanLeader};
 use thalweg_model::{BrokerId, LeaderEpoch, Tick, TopicPartition};
+use thalweg_replica::LogEnd;
 
 use crate::node::SimNode;
 use crate::oracle::ReplicaContents;
@@ -90,18 +91,31 @@ impl World {
                 continue;
             }
             self.elections.offline.remove(&(id, partition));
-            let reports = live
-                .iter()
-                .map(|&broker| Some((broker, self.node(broker).inspect(&image, partition)?)));
-            if let Some(reports) = reports.collect::<Option<Vec<_>>>()
-                && let Some((choice, survival)) =
-                    remains::choose((partition, assignment), &ends, &reports)
-                && survival != Survival::Quorum
-            {
-                self.trace
-                    .note(now, || format!("{id} chooses {choice:?} of {ends:?}"));
-                self.node(id).elect_unclean(choice, now);
-            }
+            self.hold_election(id, &image, partition, &ends);
+        }
+    }
+
+    /// The controller `id` elects a leader among the live brokers' `ends`, unless they are a quorum.
+    pub(crate) fn hold_election(
+        &mut self,
+        id: BrokerId,
+        image: &MetadataImage,
+        partition: TopicPartition,
+        ends: &[(BrokerId, Option<LogEnd>)],
+    ) {
+        let now = self.schedule.now();
+        let reports = ends
+            .iter()
+            .map(|&(broker, _)| Some((broker, self.node(broker).inspect(image, partition)?)));
+        if let Some(reports) = reports.collect::<Option<Vec<_>>>()
+            && let Some(assignment) = image.partition(partition)
+            && let Some((choice, survival)) =
+                remains::choose((partition, assignment), ends, &reports)
+            && survival != Survival::Quorum
+        {
+            self.trace
+                .note(now, || format!("{id} chooses {choice:?} of {ends:?}"));
+            self.node(id).elect_unclean(choice, now);
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_model::{BrokerId, LeaderEpoch, Tick, TopicPartition};
 use thalweg_replica::PeerMessage;
 
@@ -304,6 +305,19 @@ impl World {
         }
 
         match event {
+            Event::Deliver { from, to, .. }
+            | Event::Heartbeat { from, to, .. }
+            | Event::Control {
+                from,
+                to,
+                message: ControlMessage::Status(_) | ControlMessage::EndsRequest(..),
+            } if self.are_strangers(from, to) => Ok(()),
+            // A node without a metadata log may request to join any cluster.
+            Event::Control {
+                from,
+                to,
+                message: ControlMessage::Ask { .. },
+            } if self.are_strangers(from, to) && self.node(from).founding_id().is_some() => Ok(()),
             Event::ClientStep(client) => {
                 if self.next_steps.get(&client) != Some(&now) {
                     return Ok(()); // An earlier wake-up replaced this one.
@@ -373,7 +387,11 @@ impl World {
                 if !self.elections.salvageable.is_empty() {
                     let leaderless = self.awaiting_election();
                     self.node(node).set_leaderless(leaderless);
+                } else if self.swarm.is_drill {
+                    let leaderless = self.damaged_without_leader(node);
+                    self.node(node).set_leaderless(leaderless);
                 }
+                self.review_if_due(node);
                 self.node(node).tick(now);
                 if self.swarm.balances {
                     self.run_balancer(node);
@@ -502,6 +520,9 @@ impl World {
 
     fn check_leaders(&mut self, node: BrokerId) -> Result<(), Violation> {
         for (partition, epoch) in self.node(node).led_partitions() {
+            if self.swarm.is_drill && partition == METADATA_PARTITION {
+                continue; // A recovered log begins its epochs anew.
+            }
             let leader = (node, self.node(node).incarnation);
             let before = self.leaders.insert((partition, epoch), leader);
             if before != Some(leader) {
@@ -787,10 +808,15 @@ impl World {
                             .after(delay, Event::Control { from, to, message });
                     }
                 }
+                // The catalog cannot follow metadata that goes back.
+                Output::ImageChanged if self.swarm.is_drill => {}
                 Output::ImageChanged => self.on_image_changed(id)?,
                 Output::Placed(placed) => self.check_placement(&placed)?,
-                Output::Restart => {
-                    self.trace.note(now, || format!("{id} restarts itself"));
+                Output::ProbeVoters => self.probe_voters(id),
+                Output::PollMetadataEnds => self.poll_metadata_ends(id),
+                Output::Restart(cause) => {
+                    self.trace
+                        .note(now, || format!("{id} restarts itself: {cause}"));
                     dies = true;
                 }
                 Output::Notice(text) => {

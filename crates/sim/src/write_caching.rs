@@ -196,7 +196,7 @@ impl Tail {
 impl World {
     /// Samples a node's leaders, before any of their responses is sent.
     pub(crate) fn check_caches(&mut self, id: BrokerId) -> Result<(), Violation> {
-        let Some(limits) = self.swarm.cache_limits else {
+        let Some(limits) = self.swarm.cache_limits.filter(|_| !self.swarm.is_drill) else {
             return Ok(());
         };
 

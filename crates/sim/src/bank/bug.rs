@@ -58,6 +58,12 @@ impl Bug {
         match self {
             Self::Released(defect) => run_kinds_for(defect),
             Self::Later(LaterDefect::SnapshotRewrittenInPlace) => &[RunKind::PowerLoss],
+            Self::Later(
+                LaterDefect::RestoreOfDamagedForgotten
+                | LaterDefect::DamagedReplicaNotAwaited
+                | LaterDefect::ProofNotAwaited
+                | LaterDefect::ReplacedByRestoredPartner,
+            ) => &[RunKind::Drill],
             Self::Later(LaterDefect::VotesAfterLosingCache | LaterDefect::CacheNotRestored) => {
                 &[RunKind::WriteCaching]
             }

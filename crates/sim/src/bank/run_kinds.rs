@@ -41,10 +41,12 @@ pub enum RunKind {
     LateAssignment,
     /// Three nodes whose topics have write caching.
     WriteCaching,
+    /// A random disaster, and an operator who follows the advice.
+    Drill,
 }
 
 impl RunKind {
-    const ALL: [Self; 24] = [
+    const ALL: [Self; 25] = [
         Self::PowerLoss,
         Self::Cluster(1),
         Self::Cluster(3),
@@ -69,6 +71,7 @@ impl RunKind {
         Self::Replacement,
         Self::LateAssignment,
         Self::WriteCaching,
+        Self::Drill,
     ];
 
     /// Looks up a kind of run by its display name.
@@ -96,6 +99,7 @@ impl RunKind {
                 let plan = plan(seed, 3, Workload::Groups);
                 crate::run_with_write_caching(plan).outcome.violation
             }
+            Self::Drill => crate::run_drill(seed, false).outcome.violation,
             Self::Anomalies => play_anomaly(seed)?.err(),
         }
     }
@@ -145,6 +149,7 @@ impl fmt::Display for RunKind {
             Self::Replacement => f.write_str("replacement"),
             Self::LateAssignment => f.write_str("late assignment"),
             Self::WriteCaching => f.write_str("write caching"),
+            Self::Drill => f.write_str("drill"),
             Self::Anomalies => f.write_str("anomalies"),
         }
     }

@@ -99,13 +99,8 @@ impl SimNode {
     /// From now on, other nodes may prove that this one was rolled back.
     pub(crate) fn expect_rollback(&mut self) {
         self.forget_trusted();
-        let running = self
-            .running
-            .as_mut()
-            .and_then(|process| process.member.as_mut());
-        let profiles = running.map(|member| &mut member.profile).into_iter();
-        for profile in profiles.chain(&mut self.profile) {
-            profile.was_restored = true;
+        for profile in self.profiles() {
+            (profile.was_restored, profile.has_stored_proof) = (true, false);
         }
     }
 

@@ -11,14 +11,16 @@ use thalweg_cluster::local_replicas::{
 };
 use thalweg_cluster::message::{
     ControllerCommand, ControllerReply, Join, Joined, Moved, MovedPartition, Question, Refused,
-    RegisterAs, uuid,
+    RegisterAs, SoleVotersWanted, uuid,
 };
 use thalweg_cluster::metadata_log::{self, METADATA_PARTITION};
+use thalweg_cluster::node_recovery::{Event, drop_obsolete};
 use thalweg_cluster::preferred::{Preferred, transfer_leadership};
 use thalweg_cluster::reassignment::{self, Obsolete};
 use thalweg_cluster::rollback::StoredHistory;
+use thalweg_cluster::unclean::LogEnds;
 use thalweg_cluster::upkeep::Brokers;
-use thalweg_cluster::{Follower, MetadataEvent, controller, damage, sole_voter};
+use thalweg_cluster::{Follower, MetadataEvent, controller, damage};
 use thalweg_log::{GroupId, LogConfig};
 use thalweg_metadata::image::{FOUNDING_REPLICA, TopicImage};
 use thalweg_metadata::record::{BrokerRegistered, Role};
@@ -30,7 +32,7 @@ use thalweg_replica::{CacheLimits, LogEnd, PartitionSpec};
 
 use super::metadata::{Command, Metadata, Requester};
 use super::tiered::is_tiered;
-use super::{Output, Running, SimNode, TierSettings};
+use super::{Output, Running, SaveFaults, SimNode, TierSettings};
 use crate::control_message::{ClusterName, ControlMessage};
 
 /// How long a node without data waits for the responses of one discovery round.
@@ -81,6 +83,11 @@ pub(super) struct NodeProfile {
     pub(super) discarded_replica: Option<ReplicaId>,
     /// The history file.
     pub(super) history: Option<StoredHistory>,
+    /// A history was saved after a witness had proven the last restore.
+    pub(super) has_stored_proof: bool,
+    pub(super) save_faults: SaveFaults,
+    /// The node has restarted to recover the metadata quorum, and gives up these nodes.
+    pub(super) recovers_without: Option<BTreeSet<BrokerId>>,
 }
 
 impl NodeProfile {
@@ -124,7 +131,7 @@ struct DiscoveryState {
 
 /// The kind of a request to the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum RequestKind {
+pub(super) enum RequestKind {
     Join,
     Register,
     /// Requests the controller's applied offset, at the given time. Local leaders may change their
@@ -147,7 +154,7 @@ struct PendingRequest {
 pub(super) struct Member {
     pub(super) profile: NodeProfile,
     /// A random id of this process start.
-    incarnation: Uuid,
+    pub(super) incarnation: Uuid,
     stage: Stage,
     /// The node that is assumed to be the controller.
     controller: BrokerId,
@@ -219,10 +226,12 @@ impl SimNode {
         self.persist_profile();
     }
 
-    /// Runs the periodic work of the rollback guard, membership and tiering.
+    /// Runs the periodic work of recovery, membership and tiering.
     pub(super) fn tick_member(&mut self, now: Now) {
         if let Some(running) = &mut self.running {
-            running.tick_guard(now);
+            running.finish_save(now);
+            running.on_recovery_event(Event::Tick, now);
+            running.note_trusted();
             running.tick_member(now);
             running.run_tiering(now);
         }
@@ -230,11 +239,24 @@ impl SimNode {
     }
 
     /// Saves the profile of the running process, so that it survives a crash.
-    fn persist_profile(&mut self) {
+    pub(super) fn persist_profile(&mut self) {
         let running = self.running.as_ref();
         if let Some(member) = running.and_then(|running| running.member.as_ref()) {
             self.profile = Some(member.profile.clone());
         }
+    }
+
+    /// The stored profile, and the copy that a running process has.
+    pub(super) fn profiles(&mut self) -> impl Iterator<Item = &mut NodeProfile> {
+        let member = self.running.as_mut().and_then(|it| it.member.as_mut());
+        let running = member.map(|member| &mut member.profile);
+        running.into_iter().chain(&mut self.profile)
+    }
+
+    /// The founding id of the node's cluster, if the node runs with a metadata log.
+    pub(crate) fn founding_id(&self) -> Option<Uuid> {
+        self.image()?;
+        Some(self.profile.as_ref()?.cluster.as_ref()?.founding)
     }
 
     /// The id of the node's data directory.
@@ -288,15 +310,10 @@ impl SimNode {
         );
         let corrupt =
             known.and_then(|(image, own)| damage::replacement(image, (partition, &own), ends));
-        if let Some((running, corrupt)) = self.running.as_mut().zip(corrupt)
-            && running
-                .member
-                .as_ref()
-                .is_some_and(|member| !member.has_pending(|kind| kind == RequestKind::Damaged))
-        {
-            running.send_to_controller(
+        if let Some((running, corrupt)) = self.running.as_mut().zip(corrupt) {
+            running.request_once(
                 RequestKind::Damaged,
-                Some(ControllerCommand::Corrupt(corrupt)),
+                ControllerCommand::Corrupt(corrupt),
                 now,
             );
         }
@@ -328,7 +345,7 @@ impl Running {
             .and_then(|member| member.profile.discarded_replica);
         metadata_log::set_aside(&mut self.shard, discarded_replica);
         if let Some(incarnation) = self.member.as_ref().map(|member| member.incarnation) {
-            self.start_guard(incarnation, now);
+            self.start_recovery(incarnation, now);
         }
         if let Some((_, spec)) = metadata_log::find(&self.shard) {
             self.open_metadata_log(spec, now);
@@ -354,12 +371,12 @@ impl Running {
         let Some(member) = &mut self.member else {
             return;
         };
-        if metadata_log::is_replaced(&self.shard) {
-            member.profile.discarded_replica = self
-                .shard
-                .local_replica(METADATA_PARTITION)
-                .map(|(_, own)| own);
-            return self.outputs.push(Output::Restart);
+        if self
+            .outputs
+            .iter()
+            .any(|it| matches!(it, Output::Restart(_)))
+        {
+            return;
         }
         let pending_before = member.pending.len();
         member
@@ -473,6 +490,13 @@ impl Running {
         self.send_to_controller(RequestKind::Register, Some(request), now);
     }
 
+    /// Sends a request to the controller, unless one of its kind is in flight.
+    pub(super) fn request_once(&mut self, kind: RequestKind, request: ControllerCommand, now: Now) {
+        if (self.member.as_ref()).is_some_and(|member| !member.has_pending(|it| it == kind)) {
+            self.send_to_controller(kind, Some(request), now);
+        }
+    }
+
     /// Sends a request to the assumed controller.
     fn send_to_controller(
         &mut self,
@@ -507,12 +531,19 @@ impl Running {
         };
 
         match message {
-            ControlMessage::Status(status) => self.on_status(from, status, now),
+            ControlMessage::Status(status) => {
+                self.on_recovery_event(Event::Status(from, Box::new(status)), now);
+            }
             ControlMessage::EndsRequest(requester, partitions) => {
-                self.send_log_ends(from, requester, partitions);
+                let ends = LogEnds::of(&self.shard, &partitions);
+                let message = ControlMessage::Ends(requester, partitions, ends);
+                self.outputs.push(Output::Control { to: from, message });
             }
             ControlMessage::Ends(requester, partitions, ends) => {
-                self.on_log_ends(from, requester, &partitions, &ends);
+                // A response goes to the connection of its request, which a restart closes.
+                if requester == member.incarnation {
+                    self.on_recovery_event(Event::LogEnds(from, partitions, ends), now);
+                }
             }
             ControlMessage::WhoIsThere { round } => {
                 let preferences = match &member.stage {
@@ -632,6 +663,9 @@ impl Running {
             return;
         };
 
+        if !self.shard.has_pending_removals() {
+            member.profile.discarded_replica = None;
+        }
         let applied = metadata.follower.applied();
         let allowed = member
             .reassignment_lease
@@ -643,7 +677,7 @@ impl Running {
         if now.tick >= member.reassignments_due {
             member.reassignments_due = now.tick.after_ms(REASSIGNMENT_INTERVAL_MS);
             self.drive_reassignments(now);
-            self.take_over(now);
+            self.on_recovery_event(Event::TakeoverCheck, now);
             self.report_damage(now);
         }
 
@@ -663,7 +697,16 @@ impl Running {
         };
 
         let image = metadata.follower.image().clone();
-        let dropped = member.obsolete.drop_due(&mut self.shard, now.tick);
+        let dropped = drop_obsolete(
+            &mut self.shard,
+            &metadata.follower,
+            &mut member.obsolete,
+            now.tick,
+        );
+        for name in dropped.quarantined {
+            self.outputs
+                .push(Output::Notice(format!("{name} is quarantined")));
+        }
         while let Some(job) = self.shard.take_salvage_job() {
             self.shard.salvaged(job.perform());
         }
@@ -672,7 +715,11 @@ impl Running {
         let is_completion_pending =
             member.has_pending(|kind| kind == RequestKind::CompleteReassignment);
         let is_controller = metadata.is_controller();
-        let topics: BTreeSet<_> = dropped.iter().map(|partition| partition.topic).collect();
+        let topics: BTreeSet<_> = dropped
+            .removed
+            .iter()
+            .map(|partition| partition.topic)
+            .collect();
         for topic in topics.iter().filter_map(|&topic| image.topic_by_id(topic)) {
             self.apply_topic(topic, &image, now);
         }
@@ -693,19 +740,8 @@ impl Running {
         }
     }
 
-    fn take_over(&mut self, now: Now) {
-        let (Some(member), Some(metadata)) = (&mut self.member, &self.metadata) else {
-            return;
-        };
-        let given_up = self.guard_state.as_ref().map(|state| state.given_up());
-        let given_up = given_up.unwrap_or_default();
-        let takeovers =
-            sole_voter::act_without(&mut self.shard, &metadata.follower, &given_up, now);
-        if takeovers.started > 0 {
-            let notice = format!("{} replicas take over", takeovers.started);
-            self.outputs.push(Output::Notice(notice));
-        }
-        if let Some(wanted) = takeovers.wanted
+    pub(super) fn request_sole_voters(&mut self, wanted: SoleVotersWanted, now: Now) {
+        if let Some(member) = &mut self.member
             && !member.has_pending(|kind| kind == RequestKind::SoleVoters)
         {
             if member.controller != self.id && !self.shard.is_node_live(member.controller) {
@@ -818,10 +854,9 @@ impl Running {
 
         metadata_log::apply_quorum(&mut self.shard, group, image.quorum());
         if let Some(member) = &mut self.member
-            && let (Some(id), Some(founding)) = (image.cluster_id(), image.quorum().founding_id())
+            && let Some(name) = ClusterName::of(image)
         {
-            let id = id.to_owned();
-            member.profile.cluster = Some(ClusterName { id, founding });
+            member.profile.cluster = Some(name);
         }
 
         for topic in image.topics() {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use thalweg_cluster::message::{
     Answer, ControllerReply, Corrupt, Damaged, Join, Moved, Nothing, Refused, SoleVotersWanted,
 };
+use thalweg_cluster::rollback::term_of_election;
 use thalweg_cluster::{AppendOutcome, Follower, controller};
 use thalweg_log::GroupId;
 use thalweg_metadata::config::StaticConfigs;
@@ -15,9 +16,11 @@ use thalweg_metadata::controller::{
     CreatedTopic, NewTopic, Outcome, PartitionReassignment, ReassignPartitions, ReplicationFactor,
     ResourceUpdate, TopicReply, TopicTarget, UncleanChoice,
 };
-use thalweg_metadata::record::Role;
+use thalweg_metadata::record::{FeatureLevelSet, Role};
 use thalweg_metadata::{Controller, MetadataImage, MetadataRecord};
-use thalweg_model::{BrokerId, ErrorCode, LeaderEpoch, Now, Offset, ReplicaId, Tick, Uuid};
+use thalweg_model::{
+    BrokerId, ErrorCode, LeaderEpoch, Now, Offset, ReplicaId, Tick, Timestamp, Uuid,
+};
 use thalweg_replica::{Acks, AppendError, Appended, DiskProblem, Origin, Ticket};
 
 use super::membership::OFFSETS_TOPIC;
@@ -57,10 +60,11 @@ pub(super) enum Command {
     ChooseSoleVoters(SoleVotersWanted),
     ReplaceDamaged(Damaged),
     ReplaceCorrupt(Corrupt),
-    ElectUnclean(UncleanChoice),
+    ElectUnclean(UncleanChoice, Timestamp),
     Balance(BalancerChanges),
     RequestBalance(BalanceRequest),
     Snapshot,
+    SetFeature(FeatureLevelSet),
     MaintainReplicas(BTreeSet<BrokerId>),
     /// Chooses the bucket, or records the tiered topics.
     RecordTiering,
@@ -163,6 +167,10 @@ fn decide(
             thalweg_cluster::snapshot::of(controller.image()),
             Completion::NoResponse,
         ),
+        Command::SetFeature(level) => (
+            vec![MetadataRecord::FeatureLevelSet(level)],
+            Completion::NoResponse,
+        ),
         Command::Register(record, role) => {
             for_node(controller::register_as(controller, &record, role))
         }
@@ -178,10 +186,10 @@ fn decide(
         Command::ReplaceCorrupt(corrupt) => {
             for_node(controller::replace_corrupt(controller, &corrupt))
         }
-        Command::ElectUnclean(choice) => (
-            controller.elect_unclean(&[choice]).records,
-            Completion::NoResponse,
-        ),
+        Command::ElectUnclean(choice, now) => {
+            let elected = controller.elect_unclean_with(&[choice], &|it| term_of_election(it, now));
+            (elected.records, Completion::NoResponse)
+        }
         Command::Balance(changes) => (controller.balance(&changes).records, Completion::NoResponse),
         Command::RequestBalance(request) => (
             controller.request_balance(&request).records,
@@ -380,7 +388,7 @@ impl SimNode {
     }
 
     pub(crate) fn elect_unclean(&mut self, choice: UncleanChoice, at: Tick) {
-        self.submit(Command::ElectUnclean(choice), at);
+        self.submit(Command::ElectUnclean(choice, self.clock(at).wall), at);
     }
 
     /// Submits a command that needs no response.

@@ -4,14 +4,19 @@ mod backup;
 mod balancer;
 mod coordinator;
 mod damage;
+mod history_file;
 mod io;
 mod marks;
 mod membership;
 mod metadata;
-mod rollback_guard;
+mod numbers;
+mod offline;
+mod recovery;
 mod scan;
 pub(crate) mod serve;
+mod shutdown;
 mod tiered;
+mod trust;
 mod write_caching;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +41,10 @@ use thalweg_replica::{
 use self::backup::Backup;
 pub(crate) use self::backup::ReplicaStates;
 use self::damage::{Flipped, is_journal_corrupt};
-use self::rollback_guard::GuardState;
+use self::history_file::PendingSave;
+pub(crate) use self::history_file::SaveFaults;
+pub(crate) use self::numbers::Numbers;
+use self::recovery::RecoveryDriver;
 use crate::Random;
 use crate::bucket::{BucketRequest, RemoteFetch};
 use crate::catalog::Catalog;
@@ -57,6 +65,9 @@ pub(crate) use write_caching::LeaderOffsets;
 
 /// The data directory id of nodes in runs without a metadata log.
 const DIRECTORY: Uuid = Uuid::from_bytes([9; 16]);
+
+/// This moves a drill into 2027, because terms follow the clock only from 2026 on.
+const DRILL_CLOCK_MS: i64 = 100_000_000_000;
 
 /// An action that a node requests from the simulation, or an event that it reports.
 #[derive(Debug)]
@@ -82,8 +93,12 @@ pub(crate) enum Output {
     ImageChanged,
     /// The controller has placed a new partition.
     Placed(Placement),
-    /// The process restarts itself.
-    Restart,
+    /// The process restarts itself, for this cause.
+    Restart(String),
+    /// Its recovery needs to know which voters are empty or recovered.
+    ProbeVoters,
+    /// Its recovery needs the ends of the other metadata logs.
+    PollMetadataEnds,
     /// A log message.
     Notice(String),
     /// A request for the bucket.
@@ -146,6 +161,8 @@ pub(crate) struct SimNode {
     /// The skew of its wall clock. The next field is the speed of its clocks, in thousandths.
     clock_offset_ms: i64,
     clock_per_mille: u64,
+    /// Its wall clock jumps by days or months across a restart.
+    has_jumping_clock: bool,
     /// Set if the cluster has a metadata log.
     profile: Option<NodeProfile>,
     /// The entries of [`Self::trusted_after`] from earlier incarnations, since the disk was last
@@ -174,10 +191,11 @@ struct Running {
     /// The offsets partitions with a local replica. Those that this node leads have a coordinator.
     offsets_partitions: BTreeSet<GroupId>,
     coordinators: BTreeMap<GroupId, Coordinator>,
-    /// This and the next two fields are used only if the cluster has a metadata log.
+    /// This and the next three fields are used only if the cluster has a metadata log.
     member: Option<Member>,
     metadata: Option<Metadata>,
-    guard_state: Option<GuardState>,
+    recovery: Option<RecoveryDriver>,
+    save: Option<PendingSave>,
     tiering: Tiering,
     /// Partitions that have damaged replicas and no leader.
     leaderless: Vec<TopicPartition>,
@@ -190,8 +208,10 @@ impl SimNode {
         let offset = swarm.clock_offset_ms_max;
         let drift = swarm.clock_drift_per_mille_max;
         let ahead = i64::try_from(random.below(2 * offset + 1)).unwrap_or(0);
+        let later_ms = if swarm.is_drill { DRILL_CLOCK_MS } else { 0 };
         Self {
-            clock_offset_ms: ahead - i64::try_from(offset).unwrap_or(0),
+            has_jumping_clock: swarm.operators > 0 && !swarm.is_drill,
+            clock_offset_ms: later_ms + ahead - i64::try_from(offset).unwrap_or(0),
             clock_per_mille: (1000 - drift + random.below(2 * drift + 1)) * swarm.clock_speedup,
             trusted_before: BTreeMap::new(),
             profile: (swarm.operators > 0).then(|| NodeProfile {
@@ -213,6 +233,9 @@ impl SimNode {
                 was_restored: false,
                 discarded_replica: None,
                 history: None,
+                has_stored_proof: false,
+                save_faults: SaveFaults::default(),
+                recovers_without: None,
             }),
             id,
             incarnation: 0,
@@ -238,6 +261,11 @@ impl SimNode {
         self.running.is_some()
     }
 
+    /// The shard of the running process.
+    pub(crate) fn shard(&self) -> Option<&Shard<SimDisk>> {
+        Some(&self.running.as_ref()?.shard)
+    }
+
     pub(crate) fn disk(&self) -> &SimDisk {
         &self.disk
     }
@@ -255,12 +283,17 @@ impl SimNode {
 
     /// Starts the process, which must recover after any crash.
     pub(crate) fn start(&mut self, catalog: &Catalog, at: Tick) -> Result<Start, Violation> {
-        if self.profile.is_some() && self.incarnation > 0 {
-            // A member's wall clock jumps by days or months across a restart.
+        if self.has_jumping_clock && self.incarnation > 0 {
             let days = self.random.clone().pick(&[0, 8, 32, 400]).copied();
             self.clock_offset_ms += days.unwrap_or(0) * 86_400_000;
         }
 
+        self.resume_recovery(at).map_err(|error| {
+            Violation::new(
+                "a node recovers the quorum",
+                format!("node {}: {error}", self.id),
+            )
+        })?;
         let now = self.clock(at);
         let seed = self.random.roll();
         self.shard_seed = seed;
@@ -305,7 +338,8 @@ impl SimNode {
             coordinators: BTreeMap::new(),
             member,
             metadata: None,
-            guard_state: None,
+            recovery: None,
+            save: None,
             tiering: Tiering::default(),
             leaderless: Vec::new(),
             outputs: Vec::new(),
@@ -530,6 +564,7 @@ impl SimNode {
             profile.directory = random_uuid(&mut self.random);
             profile.cluster = None;
             profile.history = None;
+            (profile.discarded_replica, profile.recovers_without) = (None, None);
         }
     }
 
@@ -549,6 +584,7 @@ impl SimNode {
         self.incarnation += 1;
         self.last_replica_states = self.replica_states();
         self.retain_trusted();
+        self.interrupt_save();
         self.bulk_bytes_before = self.bulk_bytes();
 
         // Each job in flight is performed fully, partly or not at all.

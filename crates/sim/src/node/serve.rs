@@ -126,7 +126,7 @@ impl Running {
         }
     }
 
-    fn ticket(&mut self) -> Ticket {
+    pub(super) fn ticket(&mut self) -> Ticket {
         self.next_ticket += 1;
         Ticket {
             request: self.next_ticket,

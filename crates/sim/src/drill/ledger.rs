@@ -1,0 +1,108 @@
+//! Decides which records a drill may lose, by the three conditions of ADR 0047. It reads the logs,
+//! and does not rely on what a node's guard believes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_model::{BrokerId, TopicPartition};
+
+use super::Drill;
+use crate::node::{Numbers, SimNode};
+use crate::violation::Violation;
+
+type Record = (TopicPartition, u64);
+
+/// The records of a drill, and where they are.
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    /// The records that a client could read at some time.
+    pub(super) acknowledged: BTreeSet<Record>,
+    /// Those of them that meet no condition for a loss. Every leader must have them.
+    pub(super) protected: BTreeSet<Record>,
+    /// What each node has, including its hidden folders. Only a fault takes a record from here, so
+    /// a wrong truncation excuses nothing.
+    copies: BTreeMap<BrokerId, Numbers>,
+    /// The records that each restored node has lacked since its restore.
+    forgotten: BTreeMap<BrokerId, BTreeSet<Record>>,
+}
+
+fn has(numbers: &Numbers, (partition, number): &Record) -> bool {
+    numbers.get(partition).is_some_and(|it| it.contains(number))
+}
+
+impl Ledger {
+    /// Keeps only the records protected that one of the selected replicas has. This is the first
+    /// condition after a fault, and the third after an operator's decision.
+    pub(super) fn rely_on(&mut self, is_selected: impl Fn(BrokerId, TopicPartition) -> bool) {
+        self.protected.retain(|record| {
+            let mut copies = self.copies.iter();
+            copies.any(|(&node, numbers)| has(numbers, record) && is_selected(node, record.0))
+        });
+    }
+
+    /// Notes what a crash has left on a node's disk.
+    pub(super) fn on_stopped(&mut self, node: &mut SimNode) {
+        let copies = self.copies.entry(node.id).or_default();
+        copies.extend(node.numbers());
+        self.rely_on(|_, _| true);
+    }
+
+    pub(super) fn on_wiped(&mut self, node: BrokerId) {
+        self.copies.remove(&node);
+        self.forgotten.remove(&node);
+        self.rely_on(|_, _| true);
+    }
+
+    pub(super) fn on_restored(&mut self, node: &mut SimNode) {
+        self.copies.insert(node.id, node.numbers());
+        self.forgotten.insert(node.id, self.protected.clone());
+        self.rely_on(|_, _| true);
+    }
+
+    /// Notes a running node's records. If it votes although no witness has proven its restore, those
+    /// that it has forgotten meet the second condition.
+    fn observe(&mut self, node: &SimNode, numbers: &Numbers) {
+        let copies = self.copies.entry(node.id).or_default();
+        for (&partition, numbers) in numbers {
+            copies.entry(partition).or_default().extend(numbers);
+        }
+        let Some(forgotten) = self.forgotten.get_mut(&node.id) else {
+            return;
+        };
+        forgotten.retain(|record| !has(numbers, record));
+        let votes = |id| node.replica_end(id).is_some_and(|end| !end.is_restrained);
+        if !node.has_proof() {
+            (self.protected).retain(|record| !(forgotten.contains(record) && votes(record.0)));
+        }
+    }
+}
+
+impl Drill {
+    /// Checks that each partition's leader has the protected records, and notes the new ones.
+    pub(super) fn audit(&mut self) -> Result<(), Violation> {
+        let mut logs = BTreeMap::new();
+        for node in self.world.nodes.iter_mut().filter(|node| node.is_up()) {
+            let numbers = node.numbers();
+            self.ledger.observe(node, &numbers);
+            logs.insert(node.id, numbers);
+        }
+
+        let serving = self.serving();
+        for &partition in &self.partitions {
+            let Some(leader) = self.world.leader_among(&serving, partition) else {
+                continue;
+            };
+            let mut protected = self.ledger.protected.iter().filter(|it| it.0 == partition);
+            if let Some((_, number)) = protected.find(|record| !has(&logs[&leader], record)) {
+                let rule = "a record is lost only under the three conditions";
+                let detail = format!("{leader} leads {partition} without record {number}");
+                return Err(Violation::new(rule, detail));
+            }
+            for number in self.world.node(leader).readable_numbers(partition) {
+                if self.ledger.acknowledged.insert((partition, number)) {
+                    self.ledger.protected.insert((partition, number));
+                }
+            }
+        }
+        Ok(())
+    }
+}
