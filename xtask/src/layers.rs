@@ -5,13 +5,14 @@
 /// The crates of the workspace by folder, and the folders each may depend on.
 pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     ("model", &[]),
+    ("platform", &[]),
     ("wire", &["model"]),
     ("wire-json", &[]),
-    ("log", &["model"]),
+    ("log", &["model", "platform"]),
     ("consensus", &["model"]),
     (
         "smartmodule-host",
-        &["model", "registry", "flow/transforms"],
+        &["model", "platform", "registry", "flow/transforms"],
     ),
     ("credentials", &[]),
     ("kerberos", &["credentials"]),
@@ -52,6 +53,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
         &[
             "compat",
             "model",
+            "platform",
             "wire",
             "credentials",
             "client",
@@ -68,6 +70,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
         &[
             "api",
             "model",
+            "platform",
             "wire",
             "log",
             "consensus",
@@ -128,7 +131,10 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     ("flow/plan", &["flow/model", "flow/expr"]),
     ("flow/sql", &["flow/model", "flow/expr", "flow/plan"]),
     ("flow/engine", &["flow/model", "flow/expr", "flow/plan"]),
-    ("flow/query", &["flow/model", "flow/state"]),
+    (
+        "flow/query",
+        &["flow/connector-api", "flow/model", "flow/state"],
+    ),
     (
         "flow/dataflow",
         &[
@@ -151,6 +157,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "flow/model",
             "flow/yaml",
             "client",
+            "platform",
         ],
     ),
     (
@@ -340,6 +347,7 @@ pub(crate) const TEST_EDGES: &[(&str, &str)] = &[
     ("flow/engine", "flow/sql"),
     ("flow/worker", "flow/cdc"),
     ("flow/worker", "flow/connectors/iceberg"),
+    ("flow/worker", "flow/expr"),
     ("flow/worker", "smartmodule-host"),
     ("flow/worker", "testkit"),
 ];

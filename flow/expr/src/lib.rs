@@ -24,7 +24,7 @@ pub use functions::{
     call, call_external, function_names, guarded, standard, stream_function_names,
 };
 #[doc(hidden)]
-pub use functions::{numeric, source_types};
+pub use functions::{clock, dialect, numeric, source_types};
 #[doc(hidden)]
 pub use user_aggregate::aggregate_arguments;
 

@@ -47,6 +47,14 @@ impl WideSum {
         sum
     }
 
+    fn squared(self) -> Self {
+        Self {
+            mantissa: &self.mantissa * &self.mantissa,
+            exponent: self.exponent * 2,
+            ..self
+        }
+    }
+
     fn plus(self, term: Self, weight: i64) -> Value {
         let lowest = self.exponent.min(term.exponent);
         let mantissa = (self.mantissa << (self.exponent - lowest))
@@ -78,6 +86,25 @@ pub fn add(sum: &Value, term: &Value, weight: i64) -> Value {
         }
     };
     plain.unwrap_or_else(|| WideSum::of(sum).plus(WideSum::of(term), weight))
+}
+
+/// Adds (1) or retracts (-1) the square of a number.
+pub fn add_square(sum: &Value, term: &Value, weight: i64) -> Value {
+    WideSum::of(sum).plus(WideSum::of(term).squared(), weight)
+}
+
+/// Returns all digits of `count * squares - sum * sum`, from which the variance of numbers with this
+/// `scale` follows.
+pub fn spread(count: i64, sum: &Value, squares: &Value, scale: u8) -> String {
+    let mut squares = WideSum::of(squares);
+    if squares.specials != [0; 3] {
+        return "NaN".to_owned();
+    }
+    squares.mantissa *= count;
+    let spread = WideSum::of(&squares.plus(WideSum::of(sum).squared(), -1));
+    let halvings = (-spread.exponent).max(0) as u32;
+    let digits = (spread.mantissa << spread.exponent.max(0)) * BigInt::from(5).pow(halvings);
+    format!("{digits}e-{}", halvings + 2 * u32::from(scale))
 }
 
 /// Returns the double that is nearest to a sum of doubles.

@@ -6,9 +6,13 @@ pub mod codec;
 mod data_type;
 pub mod decimal;
 #[doc(hidden)]
+pub mod dialect;
+#[doc(hidden)]
 pub mod exact;
 #[doc(hidden)]
 pub mod infinity;
+#[doc(hidden)]
+pub mod jsonb;
 mod need;
 pub mod number;
 mod options;

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::{DataType, Field};
+
 /// Before a column's name, the option of a catalog's table that has its [`SourceType`].
 pub const SOURCE_TYPE: &str = "source-type.";
 
@@ -16,6 +18,10 @@ pub enum SourceType {
     Interval,
     /// An enum with its labels in order.
     Enum(Vec<String>),
+    /// `json`, which is compared as text.
+    Json,
+    /// `jsonb`, which is compared by its [key](crate::jsonb::key).
+    Jsonb,
     /// A type whose order is not known.
     Opaque,
 }
@@ -29,14 +35,58 @@ impl SourceType {
             ("citext", _) => Self::Caseless,
             ("interval", _) => Self::Interval,
             ("enum", list) => labels(list).map_or(Self::Opaque, Self::Enum),
+            ("json", _) => Self::Json,
+            ("jsonb", _) => Self::Jsonb,
             ("opaque", _) => Self::Opaque,
             _ => return None,
         })
     }
 
+    /// Returns the type that such text has while a job is planned: a ROW that no table has.
+    pub fn data_type(&self) -> DataType {
+        DataType::Row([Field::new(format!("{SOURCE_TYPE}{self}"), DataType::String)].into())
+    }
+
+    /// The inverse of [`Self::data_type`].
+    pub fn of(data_type: &DataType) -> Option<Self> {
+        match data_type {
+            DataType::Row(fields) => Self::parse(fields.first()?.name.strip_prefix(SOURCE_TYPE)?),
+            _ => None,
+        }
+    }
+
+    /// As [`Self::of`], and for an array the source type of its elements.
+    pub fn within(data_type: &DataType) -> Option<Self> {
+        match data_type {
+            DataType::Array(element) => Self::within(element),
+            other => Self::of(other),
+        }
+    }
+
+    /// Gives it to the type of a column of text, or of arrays of text.
+    pub fn tagged(&self, data_type: &DataType) -> DataType {
+        match data_type {
+            DataType::String => self.data_type(),
+            DataType::Array(element) => DataType::array(self.tagged(element)),
+            other => other.clone(),
+        }
+    }
+
+    /// The inverse of [`Self::tagged`].
+    pub fn untagged(data_type: &DataType) -> DataType {
+        match data_type {
+            DataType::Array(element) => DataType::array(Self::untagged(element)),
+            _ if Self::of(data_type).is_some() => DataType::String,
+            other => other.clone(),
+        }
+    }
+
     /// Whether equal values always have the same text.
     pub fn has_one_spelling(&self) -> bool {
-        matches!(self, Self::Padded(Some(_)) | Self::Enum(_) | Self::Opaque)
+        matches!(
+            self,
+            Self::Padded(Some(_)) | Self::Enum(_) | Self::Opaque | Self::Json
+        )
     }
 
     /// Returns the message that refuses an operation on such values.
@@ -46,6 +96,8 @@ impl SourceType {
             Self::Caseless => "a citext",
             Self::Interval => "an interval",
             Self::Enum(_) => "an enum",
+            Self::Json => "a json",
+            Self::Jsonb => "a jsonb",
             Self::Opaque => "a type that is not text",
         };
         format!(
@@ -84,6 +136,8 @@ impl fmt::Display for SourceType {
                 let quoted = Vec::from_iter(labels.iter().map(quote));
                 write!(f, "enum({})", quoted.join(","))
             }
+            Self::Json => f.write_str("json"),
+            Self::Jsonb => f.write_str("jsonb"),
             Self::Opaque => f.write_str("opaque"),
         }
     }

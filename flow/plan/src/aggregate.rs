@@ -143,6 +143,12 @@ impl Aggregate {
         self.scale == USER_SCALE
     }
 
+    /// Whether it is a variance that gives only the text of its [spread](flow_model::exact::spread).
+    #[doc(hidden)]
+    pub fn is_spread(&self) -> bool {
+        self.reducer == Reducer::VarPop && self.data_type == DataType::String
+    }
+
     /// The name of its function in the text of a plan.
     #[doc(hidden)]
     pub fn label(&self) -> String {

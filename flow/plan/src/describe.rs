@@ -72,6 +72,7 @@ impl Operator {
                 Keyed::Normalize => "Normalize",
                 Keyed::Materialize => "Materialize",
                 Keyed::OldRows(_) => "OldRows",
+                Keyed::Sort(..) if logic.is_during() => "During",
                 Keyed::Sort(..) => "Sort",
                 Keyed::Pattern(_) => "Match",
             },

@@ -504,6 +504,10 @@ impl Pass<'_> {
             // These change how a table is expressed as changes, and not its rows.
             Keyed::Normalize | Keyed::OldRows(_) => {}
             Keyed::Materialize => own.is_order_dependent = true,
+            // A replay gives the rows of another moment, which are as right.
+            _ if logic.is_during() => {
+                (own.rows, own.is_order_dependent) = (digest(&(own.rows, kind)), true)
+            }
             Keyed::Aggregate(calls, window) => {
                 own.rows = digest(&(own.rows, kind));
                 own.is_order_dependent |=

@@ -199,6 +199,27 @@ pub enum Keyed {
     Pattern(Pattern),
 }
 
+impl Keyed {
+    /// Returns the operator that shows each row while the wall clock is in a period. Its key is the
+    /// start of that period, in this column, and its end. No real sort is by the wall clock.
+    #[doc(hidden)]
+    pub fn during(column: usize) -> Self {
+        Self::Sort(
+            Some(Time {
+                column,
+                clock: Clock::Processing,
+            }),
+            Vec::new(),
+        )
+    }
+
+    /// Whether it is [that operator](Self::during).
+    #[doc(hidden)]
+    pub fn is_during(&self) -> bool {
+        matches!(self, Self::Sort(Some(time), _) if time.clock == Clock::Processing)
+    }
+}
+
 /// Stores rows, so that their retractions are exact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OldRows {

@@ -19,7 +19,7 @@ fn finding(table: &str, what: &str) -> String {
     format!("{FINDING}{table}/{what}")
 }
 
-/// Whether the rows of a node depend only on the current rows of its inputs.
+/// Whether the rows of a node depend only on the current rows of its inputs, and not on their history.
 fn is_timeless(node: &Node) -> bool {
     let is_pure = |expr: &Expr| is_repeatable(expr) && !is_volatile(expr) && !expr.is_batched();
     match &node.operator {
@@ -37,7 +37,9 @@ fn is_timeless(node: &Node) -> bool {
                 Keyed::Join(join) => join.condition.iter().all(is_pure),
                 Keyed::Rank(rank) => rank.window.is_none(),
                 Keyed::SortedOver(over) => !over.is_batch && !can_fail(over.call.reducer),
-                other => matches!(other, Keyed::Normalize | Keyed::Materialize),
+                other => {
+                    other.is_during() || matches!(other, Keyed::Normalize | Keyed::Materialize)
+                }
             };
             is_supported && !expires && !node.operator.has_user_aggregate()
         }
@@ -159,7 +161,9 @@ impl Plan {
                 logic: Keyed::Rank(_),
                 ..
             } => self.nodes[node.inputs[0]].updates,
-            Operator::Keyed { logic, .. } => matches!(logic, Keyed::Join(_) | Keyed::SortedOver(_)),
+            Operator::Keyed { logic, .. } => {
+                logic.is_during() || matches!(logic, Keyed::Join(_) | Keyed::SortedOver(_))
+            }
             other => matches!(other, Operator::Sink(_)),
         };
         can_postpone && self.is_in_view(index)

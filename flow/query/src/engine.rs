@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use chrono_tz::Tz;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
+use datafusion::catalog::{CatalogProviderList, MemoryCatalogProviderList};
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SendableRecordBatchStream, SessionStateBuilder};
@@ -30,8 +31,8 @@ use crate::rewrite::rewrite;
 use crate::top::PushDownTop;
 use crate::walk::visit_relations;
 use crate::{
-    Catalog, Error, Result, Rows, Table, case_folding, columns, description, dialect, syntax,
-    text_batch,
+    Catalog, Error, Result, Rows, Table, case_folding, description, dialect, record_columns,
+    syntax, system, text_batch, views,
 };
 
 /// The stack of every thread that plans or runs queries.
@@ -40,12 +41,14 @@ const RETRIES_MAX: usize = 8;
 
 /// Runs the queries of a process, which share its memory limit.
 pub struct Engine {
-    catalog: Arc<dyn Catalog>,
+    pub(crate) catalog: Arc<dyn Catalog>,
+    /// How many views enclose the statements that it plans.
+    pub(crate) depth: usize,
     memory_bytes: usize,
     /// Holds the memory pool. Built by the first query.
     runtime: Arc<OnceLock<Arc<RuntimeEnv>>>,
     /// Built by the first query, so that it costs a job nothing until then.
-    context: OnceLock<Erased<SessionContext>>,
+    context: Arc<OnceLock<Erased<SessionContext>>>,
 }
 
 impl Engine {
@@ -58,7 +61,8 @@ impl Engine {
             catalog,
             memory_bytes,
             runtime: Arc::default(),
-            context: OnceLock::new(),
+            depth: 0,
+            context: Arc::default(),
         }
     }
 
@@ -67,6 +71,15 @@ impl Engine {
         Self {
             runtime: Arc::clone(&self.runtime),
             ..Self::new(catalog, self.memory_bytes)
+        }
+    }
+
+    /// Returns the engine for the views that this one's statements read.
+    pub(crate) fn nested(&self) -> Self {
+        Self {
+            depth: self.depth + 1,
+            context: Arc::clone(&self.context),
+            ..self.with_catalog(Arc::clone(&self.catalog))
         }
     }
 
@@ -146,7 +159,7 @@ impl Engine {
 
     /// The rows of `SHOW TABLES`.
     pub async fn tables(&self) -> Result<Rows> {
-        let tables = self.catalog.list(false).await?.into_iter();
+        let tables = system::tables(&self.catalog).await?;
         Ok(tables
             .map(|table| vec![Value::string(table.schema), Value::string(table.name)])
             .collect())
@@ -169,7 +182,8 @@ impl Engine {
     pub(crate) async fn notices_for(&self, statement: &Statement) -> BTreeSet<String> {
         let (mut named, mut notices) = (BTreeSet::new(), BTreeSet::new());
         let _ = visit_relations(statement, |name| {
-            named.insert(name.clone());
+            let (schema, name) = syntax::table_name(name);
+            named.insert((schema.to_owned(), name.to_owned()));
             ControlFlow::<()>::Continue(())
         });
         if named.is_empty() {
@@ -177,8 +191,9 @@ impl Engine {
         }
 
         let tables = self.catalog.list(true).await.unwrap_or_default();
-        for named in &named {
-            let (schema, name) = syntax::table_name(named);
+        let mut unvisited = Vec::from_iter(named.clone());
+        while let Some((schema, name)) = unvisited.pop() {
+            let (schema, name) = (schema.as_str(), name.as_str());
             let (schema, name) = spelling(&tables, schema, name).unwrap_or((schema, name));
             let table = tables.iter().find(|it| {
                 let is_typed = it.is_topic && schema == TYPED_SCHEMA;
@@ -189,26 +204,26 @@ impl Engine {
                 if table.is_topic {
                     schema.clone_into(&mut table.schema);
                 }
+                unvisited.extend(
+                    self.catalog
+                        .inputs(&table)
+                        .into_iter()
+                        .filter(|it| named.insert(it.clone())),
+                );
                 notices.extend(self.catalog.notices(&table).await);
             }
         }
         notices
     }
 
-    fn context(&self) -> &SessionContext {
+    pub(crate) fn context(&self) -> &SessionContext {
         self.context.get_or_init(|| {
             // One partition keeps records in order, reads nothing ahead of a LIMIT, and leaves the
             // other cores to jobs.
-            let mut config = SessionConfig::new()
+            let config = SessionConfig::new()
                 .with_default_catalog_and_schema(DATABASE, DEFAULT_SCHEMA)
                 .with_target_partitions(1);
-            let options = config.options_mut();
-            // Names are case-sensitive in Flink, in JSON and in Kafka.
-            options.sql_parser.enable_ident_normalization = false;
-            options.sql_parser.map_string_types_to_utf8view = false;
-            options.execution.time_zone = Some(columns::ZONE.parse().expect("the zone exists"));
-            options.sql_parser.collect_spans = true;
-            options.sql_parser.parse_float_as_decimal = true;
+
             let runtime = self.runtime.get_or_init(|| {
                 RuntimeEnvBuilder::new()
                     .with_memory_limit(self.memory_bytes, 1.0)
@@ -223,21 +238,13 @@ impl Engine {
                 .with_runtime_env(Arc::clone(runtime))
                 .with_optimizer_rule(Arc::new(PushDownTop));
             let context = SessionContext::new_with_state(dialect::install(builder));
-            for name in [DATABASE, TYPED_DATABASE] {
-                let namespace = Namespace {
-                    catalog: Arc::clone(&self.catalog),
-                    schema: DEFAULT_SCHEMA.to_owned(),
-                    prefers_typed: name == TYPED_DATABASE,
-                };
-                context.register_catalog(name, Arc::new(namespace));
-            }
             Erased::new(context)
         })
     }
 
     pub(crate) async fn plan(
         &self,
-        statement: Statement,
+        mut statement: Statement,
         is_for_postgres: bool,
     ) -> Result<LogicalPlan> {
         match &statement {
@@ -257,8 +264,9 @@ impl Engine {
                 return self.constant(description(table.fields(), table.primary_key())?);
             }
             other if syntax::shows_jobs(other) => return self.constant(self.catalog.jobs().await?),
-            _ => return Err(Error::read_only()),
+            other => return Err(Error::of_statement(other)),
         }
+        views::replace_definitions(&self.catalog, &mut statement).await?;
         dialect::check_units(&statement)?;
         let plan = if reads_keys(&statement) {
             let mut with_keys = statement.clone();
@@ -281,9 +289,11 @@ impl Engine {
             .with_allow_ddl(false)
             .with_allow_dml(false)
             .with_allow_statements(false);
-        read_only
-            .verify_plan(&plan)
-            .map_err(|_| Error::read_only())?;
+        read_only.verify_plan(&plan).map_err(|_| {
+            Error::unsupported(
+                "SELECT INTO and writes within a query are not supported; use CREATE TABLE … AS",
+            )
+        })?;
         Ok(plan)
     }
 
@@ -336,13 +346,60 @@ impl Engine {
         names.apply(plan)
     }
 
+    /// Plans a query, and if need be again with the metadata columns that it names.
+    async fn plan_query(&self, mut statement: Statement, empty: &[&str]) -> Result<LogicalPlan> {
+        let planned = self.plan_for_tables(statement.clone(), empty, false).await;
+        if planned
+            .as_ref()
+            .is_err_and(|it| [code::UNDEFINED_COLUMN, code::INVALID].contains(&it.code))
+            && record_columns::hide_from_wildcards(self, &mut statement).await?
+        {
+            return self.plan_for_tables(statement, empty, true).await;
+        }
+        planned
+    }
+
+    /// Returns the schema and the name of each table that a statement reads.
+    pub(crate) fn inputs(&self, statement: &Statement) -> Result<Vec<(String, String)>> {
+        let statement = Extended::Statement(Box::new(statement.clone()));
+        let tables = self
+            .context()
+            .state()
+            .resolve_table_references(&statement)?
+            .into_iter();
+        Ok(tables
+            .map(|it| {
+                (
+                    it.schema().unwrap_or(DEFAULT_SCHEMA).to_owned(),
+                    it.table().to_owned(),
+                )
+            })
+            .collect())
+    }
+
     /// Plans a query. One that names a column which the records of its topics lack is planned for
     /// the rows inside them.
-    async fn plan_query(&self, mut statement: Statement, empty: &[&str]) -> Result<LogicalPlan> {
+    async fn plan_for_tables(
+        &self,
+        mut statement: Statement,
+        empty: &[&str],
+        has_record_columns: bool,
+    ) -> Result<LogicalPlan> {
         rewrite(&mut statement, empty)?;
         dialect::translate(&mut statement)?;
         let statement = Extended::Statement(Box::new(statement));
         let mut state = self.context().state();
+        let (catalogs, engine) = (MemoryCatalogProviderList::new(), Arc::new(self.nested()));
+        for name in [DATABASE, TYPED_DATABASE] {
+            let namespace = Namespace {
+                engine: Arc::clone(&engine),
+                schema: DEFAULT_SCHEMA.to_owned(),
+                prefers_typed: name == TYPED_DATABASE,
+                has_record_columns,
+            };
+            catalogs.register_catalog(name.to_owned(), Arc::new(namespace));
+        }
+        state.register_catalog_list(Arc::new(catalogs));
         let planned = state.statement_to_plan(statement.clone()).await;
         let for_records = match planned.map_err(Error::from) {
             Err(error) if [code::UNDEFINED_COLUMN, code::INVALID].contains(&error.code) => error,
@@ -396,7 +453,7 @@ impl Engine {
     }
 }
 
-fn in_zone(batches: SendableRecordBatchStream, zone: Tz) -> SendableRecordBatchStream {
+pub(crate) fn in_zone(batches: SendableRecordBatchStream, zone: Tz) -> SendableRecordBatchStream {
     let original = batches.schema();
     let fields = original.fields().iter().map(|field| {
         let data_type = dialect::type_in_zone(field.data_type(), zone);

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, Query, Select, SelectItem,
-    SetExpr, Statement, TableAlias, TableFactor, Visit, Visitor, VisitorMut,
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, ObjectName, Query, Select,
+    SelectItem, SetExpr, Statement, TableAlias, TableFactor, Visit, Visitor, VisitorMut,
 };
 
 use crate::error::code;
@@ -317,8 +317,30 @@ impl VisitorMut for Counter {
             return ControlFlow::Continue(());
         };
         let inputs = std::mem::replace(&mut scope.inputs, scope.outer.clone());
+        let is_plain = scope.outer.greatest() == 1
+            && select.distinct.is_none()
+            && matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
         for item in &select.projection {
             match item {
+                // Such a column has a fence, so only its value can grow.
+                SelectItem::ExprWithAlias {
+                    expr:
+                        Expr::Case {
+                            conditions,
+                            else_result,
+                            ..
+                        },
+                    alias,
+                } if is_plain && !select.from.is_empty() => {
+                    let results = conditions
+                        .iter()
+                        .map(|it| &it.result)
+                        .chain(else_result.as_deref());
+                    scope.outputs.set(
+                        &alias.value,
+                        results.map(|it| inputs.within(it)).max().unwrap_or(1),
+                    );
+                }
                 SelectItem::ExprWithAlias { expr, alias } => {
                     scope.outputs.set(&alias.value, inputs.within(expr))
                 }
@@ -438,6 +460,8 @@ mod tests {
             "AS (SELECT y AS x FROM @, UNNEST(ARRAY[ROW(x, x)]) AS u (y))",
             "AS (SELECT * FROM @ UNION ALL SELECT * FROM @)",
             "AS (SELECT NULLIF(x, 7) AS x FROM @)",
+            "AS (SELECT CASE WHEN y THEN ROW(x, x) END AS x FROM @)",
+            "AS (SELECT CASE WHEN x > 1 THEN x END AS x FROM @ GROUP BY 1)",
             "AS (SELECT x FROM t WHERE x IN (SELECT x FROM @))",
         ];
         let others = [

@@ -13,12 +13,15 @@ mod erased;
 mod error;
 mod expansion;
 mod http;
+mod interpreter;
 mod key_catalogs;
+mod modification;
 mod output;
 mod postgres;
 mod predicate;
 mod provider;
 mod qualified_operators;
+mod record_columns;
 mod result_names;
 mod rewrite;
 mod row_filter;
@@ -27,8 +30,8 @@ mod syntax;
 mod system;
 mod text;
 mod top;
+mod views;
 mod walk;
-mod writer;
 
 pub use access::Access;
 #[doc(hidden)]
@@ -36,6 +39,8 @@ pub use accounts::{Account, Authenticator, LoginError};
 pub use catalog::{Catalog, Condition, Rows, Scan, Table, TableName, Top};
 pub use columns::{batch, description, text_batch};
 pub use datafusion::arrow::record_batch::RecordBatch;
+#[doc(hidden)]
+pub use dialect::Postgres;
 pub use engine::{Engine, STACK_BYTES};
 pub use error::{Error, Result};
 pub use output::{Format, Printer, row_text};
@@ -43,4 +48,8 @@ pub use predicate::Predicate;
 pub use row_filter::RowFilter;
 pub use server::{Protocol, serve};
 #[doc(hidden)]
-pub use writer::{Progress, Writer};
+pub use {
+    interpreter::{Batches, Call, Interpreter, Reply, batches},
+    modification::Modification,
+    views::{PlannedView, View, ViewKind, ViewText},
+};

@@ -3,10 +3,12 @@
 
 use std::ops::ControlFlow;
 
-use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Statement, TableFactor, VisitorMut};
+use datafusion::sql::sqlparser::ast::{
+    BinaryOperator, Expr, ObjectName, Statement, TableFactor, VisitorMut,
+};
 use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect, PostgreSqlDialect};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
 use crate::catalog::DEFAULT_SCHEMA;
 use crate::error::code;
@@ -18,6 +20,8 @@ pub(crate) const REQUEST_BYTES_MAX: usize = 1 << 20;
 /// The most tokens in a statement, without literals and commas so that long lists pass.
 const TOKENS_MAX: usize = 10_000;
 const DEPTH_MAX: usize = 200;
+/// This is more than the depth of a balanced tree of all tokens.
+const CHAIN_MAX: usize = 16;
 
 /// PostgreSQL's dialect gives operators their precedence. The generic one has Flink's backticks
 /// and DataFusion's extensions.
@@ -66,9 +70,32 @@ pub(crate) fn shows_jobs(statement: &Statement) -> bool {
     matches!(statement, Statement::ShowVariable { variable } if matches!(&variable[..], [word] if word.value.eq_ignore_ascii_case("JOBS")))
 }
 
+/// Splits the signs from the end of an operator, as in `a>-2`. As in PostgreSQL, one that has a
+/// character which SQL's own operators lack keeps them.
+fn without_signed_operators(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
+    let mut split = Vec::with_capacity(tokens.len());
+    for token in tokens {
+        if let Token::CustomBinaryOperator(text) = &token.token
+            && text.ends_with(['+', '-'])
+            && text.chars().all(|it| "+-*/<>=".contains(it))
+            && !text.contains("--")
+            && let Ok(parts) = Tokenizer::new(&GenericDialect, text).tokenize()
+        {
+            split.extend(
+                parts
+                    .into_iter()
+                    .map(|it| TokenWithSpan::new(it, token.span)),
+            );
+        } else {
+            split.push(token);
+        }
+    }
+    split
+}
+
 fn parse_as(dialect: &dyn Dialect, sql: &str) -> Result<Vec<Statement>> {
     let tokens = Tokenizer::new(dialect, sql).tokenize_with_location();
-    let mut tokens = tokens.map_err(ParserError::from)?;
+    let mut tokens = without_signed_operators(tokens.map_err(ParserError::from)?);
     qualified_operators::join_tokens(&mut tokens);
     // PostgreSQL's dialect would take a backtick for an operator, or for a part of one.
     let is_backtick = |token: &Token| {
@@ -121,13 +148,55 @@ fn parse_as(dialect: &dyn Dialect, sql: &str) -> Result<Vec<Statement>> {
     Ok(statements)
 }
 
+/// Turns a long chain of `AND` or of `OR` into a balanced tree with the same order of operands.
+fn balance(expr: &mut Expr) {
+    let Expr::BinaryOp {
+        op: joint @ (BinaryOperator::And | BinaryOperator::Or),
+        ..
+    } = &*expr
+    else {
+        return;
+    };
+    let joint = joint.clone();
+    let chain = std::iter::successors(Some(&*expr), |it| match it {
+        Expr::BinaryOp { left, op, .. } if *op == joint => Some(&**left),
+        _ => None,
+    });
+    let length = chain.count();
+    if length <= CHAIN_MAX {
+        return;
+    }
+    let take = |it: &mut Expr| std::mem::replace(it, Expr::Tuple(Vec::new()));
+    let mut terms = Vec::new();
+    while terms.len() + 1 < length
+        && let Expr::BinaryOp { left, right, .. } = take(expr)
+    {
+        terms.push(*right);
+        *expr = *left;
+    }
+    terms.push(take(expr));
+    while terms.len() > 1 {
+        let pairs = terms.chunks_mut(2).map(|pair| match pair {
+            [right, left] => Expr::BinaryOp {
+                left: take(left).into(),
+                op: joint.clone(),
+                right: take(right).into(),
+            },
+            odd => take(&mut odd[0]),
+        });
+        terms = pairs.collect();
+    }
+    *expr = terms.remove(0);
+}
+
 /// The visitor that limits the nesting of a statement.
 struct Depth(usize);
 
 impl VisitorMut for Depth {
     type Break = ();
 
-    fn pre_visit_expr(&mut self, _expr: &mut Expr) -> ControlFlow<()> {
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
+        balance(expr);
         self.0 += 1;
         if self.0 > DEPTH_MAX {
             ControlFlow::Break(())

@@ -42,7 +42,9 @@ pub(crate) fn text(array: &dyn Array, row: usize) -> Result<Option<String>> {
 pub(crate) fn json(array: &dyn Array, row: usize) -> Result<String> {
     Ok(match array.data_type() {
         _ if is_null(array, row) => "null".to_owned(),
-        own if *own == UNCONSTRAINED || TextType::of(own) == Some(TextType::Json) => {
+        own if *own == UNCONSTRAINED
+            || matches!(TextType::of(own), Some(TextType::Json | TextType::Jsonb)) =>
+        {
             text(array, row)?.unwrap_or_default()
         }
         DataType::List(_) => {

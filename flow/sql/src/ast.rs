@@ -7,6 +7,11 @@ use flow_plan::{Frame, JoinKind, Position, Quantifier};
 /// With an operator appended, the name of a call around the left side of `x > ANY (query)`.
 pub(crate) const ANY: &str = "ANY ";
 
+/// The name of a call whose argument is the text of a literal that only queries have.
+pub(crate) const VERBATIM: &str = "this literal";
+/// The name of a cast to a type that only queries have. Its second argument is the text of the type.
+pub(crate) const OTHER_CAST: &str = "this cast";
+
 /// An identifier with its qualifiers and its position.
 #[derive(Clone)]
 pub(crate) struct Name {
@@ -209,6 +214,7 @@ pub(crate) enum Body {
 #[derive(Clone, Default)]
 pub(crate) struct Select {
     pub(crate) distinct: bool,
+    pub(crate) distinct_on: Vec<Term>,
     pub(crate) items: Vec<(Term, Option<Name>)>,
     pub(crate) from: Vec<Joined>,
     pub(crate) filter: Option<Term>,
@@ -296,8 +302,30 @@ pub(crate) enum Window {
     Inline {
         partition: Vec<Term>,
         order: Vec<Order>,
+        /// The frame, if Flink has it.
         frame: Option<Frame>,
+        /// The frame of a statement that may have been written as a query.
+        bounds: Option<Box<Bounds>>,
+        /// The window that it extends.
+        base: Option<Name>,
     },
+}
+
+/// Any frame of a window.
+#[derive(Clone)]
+pub(crate) struct Bounds {
+    /// `ROWS`, `RANGE` or `GROUPS`.
+    pub(crate) unit: &'static str,
+    pub(crate) ends: [Bound; 2],
+}
+
+/// The start or the end of a frame.
+#[derive(Clone)]
+pub(crate) enum Bound {
+    Unbounded,
+    Current,
+    /// `PRECEDING`, or `FOLLOWING` if the flag is set.
+    Distance(Term, bool),
 }
 
 /// An expression whose names are not resolved.
@@ -316,9 +344,10 @@ pub(crate) enum TermKind {
     Member(String),
     /// `*`, or with an argument `t.*`.
     Star,
+    /// In a query, the argument of an interval or a time is its text.
     Literal(Box<Expr>),
     Call(Box<Call>),
-    /// `CAST`, or `TRY_CAST` if the flag is set.
+    /// `CAST`, or `TRY_CAST` if the flag is set. In a query, the text of the type is its second argument.
     Cast(Box<Declared>, bool),
     /// A scalar subquery, or with an argument `x IN (…)`.
     Query(Box<Query>),
@@ -334,6 +363,10 @@ pub(crate) struct Call {
     pub(crate) distinct: bool,
     pub(crate) filter: Option<Term>,
     pub(crate) over: Option<Window>,
+    /// The order in which an aggregate gets its rows.
+    pub(crate) order: Vec<Order>,
+    /// Whether that order is written as `WITHIN GROUP`.
+    pub(crate) is_within_group: bool,
 }
 
 impl Statement {
@@ -418,6 +451,14 @@ impl Term {
             &call.name
         } else {
             ""
+        }
+    }
+
+    /// The text of an argument that is a string or a keyword, or nothing.
+    pub(crate) fn text_at(&self, index: usize) -> &str {
+        match self.args.get(index).map(|it| &it.kind) {
+            Some(TermKind::Literal(literal)) => literal.as_literal().map_or("", |it| it.as_str()),
+            _ => "",
         }
     }
 

@@ -1,7 +1,7 @@
 //! The tables that a script may use without declaring them.
 
-use flow_model::Options;
-use flow_plan::Table;
+use flow_model::{DataType, Field, Options};
+use flow_plan::{Column, Table};
 
 /// The option of a table whose primary key is that of a query. Such a key may be NULL, and a table
 /// of one row has none.
@@ -29,6 +29,22 @@ pub const KEY_COLUMN: &str = "_key";
 /// The other columns that every topic has.
 pub(crate) const METADATA_COLUMNS: [&str; 5] =
     ["_value", "_timestamp", "_partition", "_offset", "_headers"];
+
+/// Returns the columns that describe the record of a row, in every table of a topic.
+#[doc(hidden)]
+pub fn record_columns() -> [Column; 4] {
+    [
+        ("_timestamp", DataType::TimestampLtz(3), "timestamp"),
+        ("_partition", DataType::Int, "partition"),
+        ("_offset", DataType::BigInt, "offset"),
+        (
+            "_headers",
+            DataType::map(DataType::String, DataType::String),
+            "headers-text",
+        ),
+    ]
+    .map(|(name, data_type, key)| Column::new(Field::new(name, data_type), Some(key.to_owned())))
+}
 
 /// Whether a name is that of a column which every topic has, followed by any number of underscores.
 fn is_reserved(name: &str) -> bool {
@@ -80,6 +96,13 @@ pub trait Catalog: Send + Sync {
         false
     }
 
+    /// Returns what computes the functions of such statements. Without it, they have only those of
+    /// release 0.5.0.
+    #[doc(hidden)]
+    fn dialect(&self) -> Option<&'static dyn flow_model::dialect::Dialect> {
+        None
+    }
+
     /// The value of the option `avro-confluent.url` for new tables; none if the cluster has no
     /// schema registry.
     fn registry(&self) -> Result<Option<String>, String>;
@@ -89,7 +112,7 @@ fn quoted(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }
 
-fn literal(text: &str) -> String {
+pub(crate) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
@@ -142,4 +165,20 @@ pub fn declaration_with(table: &Table, watermark: Option<String>) -> String {
         elements.join(",\n  "),
         Vec::from_iter(table.options.iter().map(option)).join(",\n  ")
     )
+}
+
+/// Returns the statement with which a catalog describes a view that has the columns of `table`. They
+/// are the `picked` ones of the query, or else all of them.
+#[doc(hidden)]
+pub fn view_declaration(table: &Table, query: &str, picked: &[String]) -> String {
+    let columns = Vec::from_iter(table.columns.iter().map(|it| quoted(&it.name)));
+    let start = format!(
+        "CREATE VIEW {} ({}) AS",
+        quoted(&table.name),
+        columns.join(", ")
+    );
+    match Vec::from_iter(picked.iter().map(|it| quoted(it))).join(", ") {
+        all if all.is_empty() => format!("{start} {query}"),
+        picked => format!("{start} SELECT {picked} FROM ({query}\n)"),
+    }
 }

@@ -522,6 +522,11 @@ impl Call {
                         .into(),
                 };
             }
+            _ if self.aggregate.is_spread() => {
+                add(&mut slots[0], weight);
+                slots[1] = exact::add(&slots[1], value, weight);
+                slots[2] = exact::add_square(&slots[2], value, weight);
+            }
             (Reducer::VarPop | Reducer::VarSamp | Reducer::StddevPop | Reducer::StddevSamp, _) => {
                 let value = if let Value::Double(value) = value {
                     *value
@@ -662,6 +667,9 @@ impl Call {
         let count = slots[0].as_int();
         Ok(match reducer {
             Reducer::Count => count.into(),
+            _ if self.aggregate.is_spread() => {
+                exact::spread(count, &slots[1], &slots[2], *scale).into()
+            }
             Reducer::Sum | Reducer::Avg if count == 0 => Value::Null,
             Reducer::Sum | Reducer::Avg if self.sums_exactly(&slots[1]) => {
                 self.exact_result(&slots[1], count)

@@ -6,6 +6,7 @@ mod batched;
 mod decoded_rows;
 mod deferred;
 mod distinct;
+mod during;
 mod early_aggregate;
 mod held;
 mod identity;
@@ -240,6 +241,7 @@ pub(crate) fn create(plan: &Plan, index: usize, ties: Ties) -> Box<dyn Logic> {
         Keyed::OldRows(plan) => Box::new(old_rows::ManyRows {
             unknown: plan.unknown,
         }),
+        Keyed::Sort(..) if logic.is_during() => Box::new(during::During { retracts }),
         Keyed::Sort(time, order) => Box::new(sort::Sort {
             time,
             order,

@@ -2,10 +2,12 @@
 
 mod arithmetic;
 mod calendar;
+pub mod clock;
 mod collection;
 mod comparison;
 mod conditional;
 mod date_conversion;
+pub mod dialect;
 mod encoding;
 mod json;
 mod math;

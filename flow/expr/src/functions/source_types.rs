@@ -5,7 +5,7 @@
 //! replaced by keys that compare as they do in their database.
 
 use flow_model::decimal::{self, PRECISION_MAX};
-use flow_model::{DataType as T, Field, SOURCE_TYPE, SourceType, Value};
+use flow_model::{DataType as T, Field, SourceType, Value};
 
 use super::standard;
 use crate::call::Call;
@@ -19,20 +19,8 @@ const MONTH: i128 = 30 * DAY;
 /// The functions that ignore the case of a `citext`, besides `LIKE` and those with patterns.
 const SEARCHING: [&str; 4] = ["STRPOS", "REPLACE", "SPLIT_PART", "TRANSLATE"];
 
-/// Returns the type that such text has in the planner.
-pub fn data_type(source: &SourceType) -> T {
-    T::Row([Field::new(format!("{SOURCE_TYPE}{source}"), T::String)].into())
-}
-
-/// The inverse of [`data_type`].
-pub fn of(data_type: &T) -> Option<SourceType> {
-    match data_type {
-        T::Row(fields) => SourceType::parse(fields.first()?.name.strip_prefix(SOURCE_TYPE)?),
-        _ => None,
-    }
-}
-
-fn retyped(expr: Expr, to: T) -> Result<Expr> {
+/// Gives a value another source type, or none.
+pub fn retyped(expr: Expr, to: T) -> Result<Expr> {
     if expr.data_type == to {
         return Ok(expr);
     }
@@ -41,10 +29,8 @@ fn retyped(expr: Expr, to: T) -> Result<Expr> {
 
 /// Returns a value of a source type as the text that is shown, and any other as it is.
 pub fn shown(expr: Expr) -> Result<Expr> {
-    match of(&expr.data_type) {
-        Some(_) => retyped(expr, T::String),
-        None => Ok(expr),
-    }
+    let plain = SourceType::untagged(&expr.data_type);
+    retyped(expr, plain)
 }
 
 /// Returns a literal that was cast to text, so that it does not take a source type.
@@ -54,7 +40,7 @@ pub fn as_plain_text(literal: Expr) -> Result<Expr> {
 
 /// Converts like [`shown`], but a `char(n)` loses its blanks, as in a cast.
 pub fn text(expr: Expr) -> Result<Expr> {
-    match of(&expr.data_type) {
+    match SourceType::of(&expr.data_type) {
         Some(padded @ SourceType::Padded(_)) => key_as(&padded, expr, false),
         _ => shown(expr),
     }
@@ -62,8 +48,23 @@ pub fn text(expr: Expr) -> Result<Expr> {
 
 /// Returns a value whose encoding is equal, and if `orders` also sorts, as `expr` does in SQL.
 pub fn key(expr: Expr, orders: bool) -> Result<Expr> {
-    match of(&expr.data_type) {
+    match SourceType::of(&expr.data_type) {
         Some(source) if orders || !source.has_one_spelling() => key_as(&source, expr, orders),
+        None if let (T::Array(element), Some(source)) =
+            (&expr.data_type, SourceType::within(&expr.data_type))
+            && !source.has_one_spelling() =>
+        {
+            let each = key(Expr::column(0, (**element).clone()), orders)?;
+            Call::new("COMPARABLE", vec![expr.clone()]).fallible(
+                T::array(each.data_type.clone()),
+                move |a, context| {
+                    a[0].as_list()
+                        .chunks(1)
+                        .map(|it| each.eval(it, context))
+                        .collect::<Result<Value>>()
+                },
+            )
+        }
         None if expr.data_type.is_approximate() => {
             let data_type = expr.data_type.clone();
             Call::new("UNSIGNED_ZERO", vec![expr]).strict(data_type, |a| a[0].as_double() + 0.0)
@@ -98,8 +99,9 @@ fn key_as(source: &SourceType, expr: Expr, orders: bool) -> Result<Expr> {
             let unknown = || format!("'{:.100}' is not a known label of its enum", a[0].as_str());
             position.map(|it| it as i64).ok_or_else(unknown)
         }),
-        SourceType::Opaque if orders => Err(source.refusal("ordering")),
-        SourceType::Enum(_) | SourceType::Opaque => shown(expr),
+        SourceType::Opaque | SourceType::Jsonb if orders => Err(source.refusal("ordering")),
+        SourceType::Jsonb => call.fallible(T::String, |a, _| flow_model::jsonb::key(a[0].as_str())),
+        SourceType::Enum(_) | SourceType::Opaque | SourceType::Json => shown(expr),
     }?;
     if !is_literal {
         return Ok(key);
@@ -150,43 +152,52 @@ pub fn ranked(expr: Expr) -> Result<Expr> {
 /// The inverse of [`ranked`]. Any other value stays as it is.
 pub fn unranked(expr: Expr) -> Expr {
     match &expr.data_type {
-        T::Row(fields) if fields.len() == 2 && of(&fields[1].data_type).is_some() => Expr {
-            data_type: fields[1].data_type.clone(),
-            kind: ExprKind::Field(Box::new(expr), 1),
-        },
+        T::Row(fields) if fields.len() == 2 && SourceType::of(&fields[1].data_type).is_some() => {
+            Expr {
+                data_type: fields[1].data_type.clone(),
+                kind: ExprKind::Field(Box::new(expr), 1),
+            }
+        }
         _ => expr,
     }
 }
 
 /// Whether `expr` is of the source type too, or becomes so beside it.
 fn fits(source: &SourceType, expr: &Expr) -> bool {
-    match (source, of(&expr.data_type)) {
+    match (source, SourceType::of(&expr.data_type)) {
         (SourceType::Padded(_), Some(SourceType::Padded(_))) => true,
         (_, Some(other)) => *source == other,
         _ if !matches!(expr.data_type, T::String | T::Null) => false,
         (SourceType::Padded(_) | SourceType::Caseless, None) => {
             expr.as_literal().is_some() || expr.data_type == T::Null
         }
-        (SourceType::Interval | SourceType::Enum(_) | SourceType::Opaque, None) => true,
+        (
+            SourceType::Interval
+            | SourceType::Enum(_)
+            | SourceType::Opaque
+            | SourceType::Json
+            | SourceType::Jsonb,
+            None,
+        ) => true,
     }
 }
 
 /// Gives values, one of which becomes a result, the source type that any of them has.
 pub fn unify(mut exprs: Vec<&mut Expr>) -> Result<()> {
-    let Some(mut source) = exprs.iter().find_map(|it| of(&it.data_type)) else {
+    let Some(mut source) = exprs.iter().find_map(|it| SourceType::of(&it.data_type)) else {
         return Ok(());
     };
     if !exprs.iter().all(|it| fits(&source, it)) {
         return Err(source.refusal("a choice between it and another type"));
     }
-    let own = [data_type(&source), T::Null];
+    let own = [source.data_type(), T::Null];
     if matches!(source, SourceType::Padded(_))
         && exprs.iter().any(|it| !own.contains(&it.data_type))
     {
         source = SourceType::Padded(None);
     }
     for expr in &mut exprs {
-        **expr = retyped(expr.clone(), data_type(&source))?;
+        **expr = retyped(expr.clone(), source.data_type())?;
     }
     Ok(())
 }
@@ -197,13 +208,19 @@ pub fn call(
     mut args: Vec<Expr>,
     plain: &dyn Fn(&str, Vec<Expr>) -> Result<Expr>,
 ) -> Result<Expr> {
-    let Some(source) = args.iter().find_map(|it| of(&it.data_type)) else {
-        return plain(name, args);
+    let Some(source) = args.iter().find_map(|it| SourceType::of(&it.data_type)) else {
+        return match args.iter().find_map(|it| SourceType::within(&it.data_type)) {
+            Some(source) if name != "ITEM" => {
+                check_as_text(name, &source)?;
+                plain(name, args.into_iter().map(shown).collect::<Result<_>>()?)
+            }
+            _ => plain(name, args),
+        };
     };
     let with = |args: Vec<Expr>, convert: &dyn Fn(Expr) -> Result<Expr>| {
         plain(name, args.into_iter().map(convert).collect::<Result<_>>()?)
     };
-    let is_caseless = source == SourceType::Caseless;
+
     match name {
         "=" | "<>" | "IN" | "IS DISTINCT FROM" | "<" | "<=" | ">" | ">=" => {
             let orders = matches!(name, "<" | "<=" | ">" | ">=");
@@ -228,15 +245,15 @@ pub fn call(
             )?;
             let result = args
                 .iter()
-                .find_map(|it| of(&it.data_type))
+                .find_map(|it| SourceType::of(&it.data_type))
                 .unwrap_or(source);
-            retyped(with(args, &shown)?, data_type(&result))
+            retyped(with(args, &shown)?, result.data_type())
         }
         "NULLIF" => {
             let (value, null) = (args[0].clone(), Expr::literal(Value::Null, T::Null));
             call("CASE", vec![call("=", args, plain)?, null, value], plain)
         }
-        "LIKE" if of(&args[0].data_type) == Some(SourceType::Caseless) => {
+        "LIKE" if SourceType::of(&args[0].data_type) == Some(SourceType::Caseless) => {
             with(args, &|it| key_as(&source, it, false))
         }
         "LIKE" => {
@@ -244,12 +261,31 @@ pub fn call(
             with(args, &text)
         }
         "CONCAT" | "CONCAT_WS" => with(args, &shown),
-        "GREATEST" | "LEAST" | "ROW" | "ARRAY" | "+" | "-" | "*" | "/" | "EXTRACT" => {
-            Err(source.refusal(name))
-        }
-        _ if is_caseless && (SEARCHING.contains(&name) || name.starts_with("REGEXP")) => {
-            Err(source.refusal(name))
-        }
-        _ => with(args, &text),
+        _ => check_as_text(name, &source).and_then(|()| with(args, &text)),
     }
+}
+
+/// Fails unless a function gives the right result if it gets values of a source type as text.
+pub fn check_as_text(name: &str, source: &SourceType) -> Result<()> {
+    let is_right = match name.trim_end_matches(" ANY").trim_end_matches(" ALL") {
+        "<" | "<=" | ">" | ">=" | "GREATEST" | "LEAST" | "MIN" | "MAX" | "ARRAY_MIN"
+        | "ARRAY_MAX" | "ARRAY_SORT" => false,
+        "CASE" | "COALESCE" | "IFNULL" | "NULLIF" | "NVL" | "ROW" | "ARRAY" | "+" | "-" | "*"
+        | "/" | "EXTRACT" => false,
+        "ARRAY_AGG" | "ARRAY_LENGTH" | "ARRAY_TO_STRING" => true,
+        "=" | "<>" | "IN" | "IS DISTINCT FROM" | "@>" | "<@" | "&&" => {
+            matches!(source, SourceType::Enum(_) | SourceType::Opaque)
+        }
+        other if other.starts_with("ARRAY") => {
+            return check_as_text("=", source).map_err(|_| source.refusal(name));
+        }
+        "||" => *source != SourceType::Jsonb,
+        other => {
+            let matches = other.starts_with("REGEXP")
+                || other.ends_with('~')
+                || ["LIKE", "SIMILAR"].contains(&other);
+            *source != SourceType::Caseless || !(matches || SEARCHING.contains(&other))
+        }
+    };
+    is_right.then_some(()).ok_or_else(|| source.refusal(name))
 }

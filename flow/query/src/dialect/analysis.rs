@@ -29,7 +29,7 @@ use super::planner::{call, convert, wrap};
 use super::representative::representative;
 use super::type_rules::{
     Class, INTERVAL, contains, element_type, has_own_order, has_variable_scale, has_zone,
-    is_encoded, timestamp,
+    is_encoded, is_jsonb, timestamp,
 };
 use super::unsupported;
 use super::zone::zone_of;
@@ -93,13 +93,13 @@ impl Types<'_> {
     fn has_forms(self, expr: &Expr) -> Result<bool> {
         match self.of(expr) {
             own if matches!(Class::of(&own), Class::Interval | Class::Padded) => Ok(true),
-            own if has_variable_scale(element_type(&own)) => Ok(true),
+            own if is_jsonb(&own) || has_variable_scale(element_type(&own)) => Ok(true),
             own if contains(&own, has_variable_scale) => Err(unsupported(
                 "comparing rows or nested arrays of numerics whose scale varies, without round(…, digits),",
             )
             .into()),
-            own if contains(&own, |it| Class::of(it) == Class::Padded) => {
-                Err(unsupported("comparing arrays or rows of char(n)").into())
+            own if contains(&own, |it| Class::of(it) == Class::Padded || is_jsonb(it)) => {
+                Err(unsupported("comparing arrays or rows of char(n) or jsonb").into())
             }
             _ => Ok(false),
         }
@@ -113,8 +113,16 @@ impl Types<'_> {
         Ok(())
     }
 
+    fn check_order(self, expr: &Expr) -> Result<()> {
+        match is_jsonb(&self.of(expr)) {
+            true => Err(super::invalid(flow_model::SourceType::Jsonb.refusal("ordering")).into()),
+            false => Ok(()),
+        }
+    }
+
     /// Corrects an operand of which only the order matters.
     fn order(self, expr: &mut Expr) -> Result<()> {
+        self.check_order(expr)?;
         self.equate(expr)?;
         match self.of(expr) {
             own @ DataType::List(_) if has_own_order(&own) => wrap("dialect_nulls_last", expr),
@@ -123,7 +131,7 @@ impl Types<'_> {
         Ok(())
     }
 
-    /// Corrects a sort key, which would put -0 before 0.
+    /// Corrects a key in which -0 would differ from 0.
     fn unsign_zeros(self, key: &mut Expr) {
         if self.of(key).is_floating() {
             wrap("dialect_comparable", key);
@@ -253,9 +261,11 @@ impl Types<'_> {
                 self.check_scales(it.func.name(), &it.params.args)?;
                 for argument in &mut it.params.args {
                     if ranks(it.func.name()) {
+                        self.check_order(argument)?;
                         self.rank(argument);
                     } else if it.params.distinct && it.func.name() == "count" {
                         self.equate(argument)?;
+                        self.unsign_zeros(argument);
                     } else if it.params.distinct && self.has_forms(argument)? {
                         *argument = representative(std::mem::take(argument));
                     }

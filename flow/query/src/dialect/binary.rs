@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use datafusion::arrow::array::{AsArray, BinaryArray};
 use datafusion::arrow::datatypes::DataType;
+use md5::{Digest, Md5};
 
 use super::call::{INT, Overload, Returns, TEXT, overload};
 use super::datum::Datum;
@@ -29,6 +30,7 @@ pub(super) const OVERLOADS: &[Overload] = &[
     overload("encode", &[Other, Text], TEXT, |a| encode(bytes(&a[0])?, a[1].text()?).map(Datum::from)),
     overload("decode", &[Other, Text], BYTES, |a| decode(bytes(&a[0])?, a[1].text()?)),
     overload("convert_from", &[Other, Text], TEXT, |a| Ok(str::from_utf8(utf8(a)?).map_err(invalid)?.into())),
+    overload("md5", &[Other], TEXT, |a| encode(&Md5::digest(bytes(&a[0])?), "hex").map(Datum::from)),
     overload("convert_to", &[Text, Text], BYTES, |a| utf8(a).map(datum)),
     // The second argument is what a byte counts.
     overload("dialect_size", &[Other, Int], INT, |a| Ok((bytes(&a[0])?.len() as i128 * a[1].int()?).into())),

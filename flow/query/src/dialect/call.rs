@@ -81,12 +81,14 @@ fn overloads() -> impl Iterator<Item = &'static Overload> {
         math::OVERLOADS,
         strings::OVERLOADS,
         datetime::OVERLOADS,
+        json::OVERLOADS,
         arrays::OVERLOADS,
         matching::OVERLOADS,
         binary::OVERLOADS,
         series::OVERLOADS,
         information::OVERLOADS,
-        json::OVERLOADS,
+        super::moments::OVERLOADS,
+        super::subqueries::OVERLOADS,
         super::source_types::OVERLOADS,
     ];
     tables.into_iter().flatten()
@@ -123,7 +125,7 @@ pub(super) fn no_overload(name: &str, types: &[DataType]) -> Error {
 }
 
 /// It resolves its overload again at each use, because coercion may still widen an argument.
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Call {
     name: String,
     signature: Signature,
@@ -188,6 +190,36 @@ impl Call {
         })
     }
 
+    pub(super) fn overload_unless_cast(
+        &self,
+        types: &[DataType],
+    ) -> Result<Option<&'static Overload>> {
+        self.target
+            .is_none()
+            .then(|| self.overload(types))
+            .transpose()
+    }
+
+    /// Computes one row. The caller checks that the result is in the range of its type.
+    pub(super) fn apply(
+        &self,
+        overload: Option<&Overload>,
+        arguments: &[Datum],
+        result: &DataType,
+        zone: chrono_tz::Tz,
+    ) -> Result<Datum> {
+        match (overload, &self.target) {
+            _ if let Some(result) = self.of_infinity(arguments, result) => result,
+            (Some(overload), _)
+                if overload.is_variadic || !arguments.iter().any(Datum::is_null) =>
+            {
+                (overload.evaluate)(arguments)
+            }
+            (_, Some(target)) => target.convert(&arguments[0], zone),
+            _ => Ok(Datum::Null),
+        }
+    }
+
     fn run(&self, call: &ScalarFunctionArgs) -> Result<ColumnarValue> {
         let zone = zone_of(&call.config_options);
         let (mut columns, mut rows) = (Vec::new(), None);
@@ -203,11 +235,7 @@ impl Call {
         }
 
         let types = Vec::from_iter(call.args.iter().map(ColumnarValue::data_type));
-        let overload = self
-            .target
-            .is_none()
-            .then(|| self.overload(&types))
-            .transpose()?;
+        let overload = self.overload_unless_cast(&types)?;
         let mut arguments = vec![Datum::Null; columns.len()];
         let mut results = Vec::with_capacity(rows.unwrap_or(1));
         for row in 0..rows.unwrap_or(1) {
@@ -217,16 +245,7 @@ impl Call {
                     std::mem::swap(argument, value);
                 }
             }
-            results.push(match (overload, &self.target) {
-                _ if let Some(result) = self.of_infinity(&arguments, call.return_type()) => result?,
-                (Some(overload), _)
-                    if overload.is_variadic || !arguments.iter().any(Datum::is_null) =>
-                {
-                    (overload.evaluate)(&arguments)?
-                }
-                (_, Some(target)) => target.convert(&arguments[0], zone)?,
-                _ => Datum::Null,
-            });
+            results.push(self.apply(overload, &arguments, call.return_type(), zone)?);
         }
 
         let array = Datum::collect(results, call.return_type())?;

@@ -11,10 +11,10 @@ use super::input::{self, Moment};
 use super::numeric::{DIGITS_MAX, Numeric, Rounding};
 use super::text_types::TextType;
 use super::type_rules::{
-    Class, INTERVAL, TIME, UNCONSTRAINED, common_numeric, decimal, has_zone, timestamp,
+    Class, INTERVAL, TIME, UNCONSTRAINED, common_numeric, decimal, has_zone, is_jsonb, timestamp,
 };
 use super::zone::instant_of;
-use super::{binary, invalid, out_of_range, unsupported};
+use super::{binary, invalid, json, out_of_range, unsupported};
 use crate::Result;
 use crate::postgres::data_type::{EPOCH_MICROS, postgres_type, sql_name};
 
@@ -144,6 +144,7 @@ impl Target {
                 let default = (bare != "bpchar").then_some(1);
                 (TextType::Padded.data_type(), length.or(default))
             }
+            ("jsonb", []) => (TextType::Jsonb.data_type(), None),
             ("json", []) => (TextType::Json.data_type(), None),
             ("bytea" | "blob" | "binary" | "varbinary" | "bytes", []) => (DataType::Binary, None),
             ("date", []) => (DataType::Date32, None),
@@ -236,6 +237,7 @@ impl Target {
                 let padded = text.chars().chain(std::iter::repeat(' '));
                 String::from_iter(padded.take(length as usize)).into()
             }
+            _ if is_jsonb(&self.data_type) => json::as_jsonb(&value.to_text()?)?.into(),
             (_, Class::Json, _) => {
                 let text = value.to_text()?;
                 match serde_json::from_str::<&RawValue>(&text) {

@@ -3,21 +3,16 @@
 
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Column;
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan, Operator, Projection};
 
-use super::cast::Target;
 use super::duplicates::columns;
 
-/// Whether it is the comparable form of a subquery's own value.
+/// Whether it is computed from a subquery's own columns.
 fn is_inner_key(expr: &Expr) -> bool {
-    let to_text = Target::from(DataType::Utf8).call_name();
-    matches!(expr, Expr::ScalarFunction(it) if ["dialect_comparable", "lower", to_text.as_str()].contains(&it.name()))
-        && expr.any_column_refs()
-        && !expr.contains_outer()
+    matches!(expr, Expr::ScalarFunction(_)) && expr.any_column_refs() && !expr.contains_outer()
 }
 
 pub(super) fn with_keys_as_columns(filter: Filter) -> Result<LogicalPlan> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use datafusion::sql::sqlparser::ast::{BinaryOperator, DataType, Expr};
+use flow_model::jsonb::{self, DEPTH_MAX};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -11,13 +11,14 @@ use super::datum::Datum;
 use super::invalid;
 use super::numeric::Numeric;
 use super::text_types::TextType;
-use super::translate::{call, take, text};
-use super::type_rules::Class::{Int, Other, Text};
+use super::type_rules::Class::{Int, Json, Other, Text};
+use super::type_rules::is_jsonb;
 use crate::Result;
 
-const JSON: Returns = |_| TextType::Json.data_type();
-/// The depth to which a `jsonb` value is read.
-const DEPTH_MAX: usize = 200;
+const JSON: Returns = |it| match is_jsonb(&it.types[0]) {
+    true => TextType::Jsonb.data_type(),
+    false => TextType::Json.data_type(),
+};
 
 #[rustfmt::skip]
 pub(super) const OVERLOADS: &[Overload] = &[
@@ -27,9 +28,9 @@ pub(super) const OVERLOADS: &[Overload] = &[
     overload("->>", &[Other, Int], TEXT, |a| unquoted(element(a)?)),
     overload("#>", &[Other, Other], JSON, at_path),
     overload("#>>", &[Other, Other], TEXT, |a| unquoted(at_path(a)?)),
-    overload("dialect_jsonb", &[Other], JSON, |a| Ok(normalized(parse(&a[0].to_text()?)?, 0)?.into())),
-    overload("dialect_jsonb_element", &[Other, Text], JSON, element),
-    overload("dialect_jsonb_element", &[Other, Int], JSON, jsonb_element),
+    overload("dialect_jsonb->", &[Other, Int], JSON, jsonb_element),
+    overload("dialect_jsonb->>", &[Other, Int], TEXT, |a| unquoted(jsonb_element(a)?)),
+    overload("dialect_comparable", &[Json], TEXT, |a| Ok(jsonb::key(a[0].text()?).map_err(invalid)?.into())),
 ];
 
 fn parse<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T> {
@@ -136,44 +137,6 @@ fn normalized(value: &RawValue, depth: usize) -> Result<String> {
     })
 }
 
-/// There is no type `jsonb`, but text can be extracted from a cast to it.
-pub(super) fn extract_from_jsonb(expr: &mut Expr) {
-    use BinaryOperator::{HashLongArrow, LongArrow};
-    if let Expr::BinaryOp {
-        left,
-        op: op @ (LongArrow | HashLongArrow),
-        right,
-    } = expr
-        && as_json(left)
-        && *op == LongArrow
-    {
-        **left = call("dialect_jsonb_element", [take(left), take(right)]);
-        (*op, **right) = (HashLongArrow, text("{}"));
-    }
-}
-
-/// Turns a `jsonb` expression into `json` of the same text, and returns whether it was one.
-fn as_json(expr: &mut Expr) -> bool {
-    use BinaryOperator::{Arrow, HashArrow};
-    match expr {
-        Expr::Nested(inner) => return as_json(inner),
-        Expr::Cast {
-            expr: value,
-            data_type: DataType::JSONB,
-            ..
-        } => *expr = call("dialect_jsonb", [take(value)]),
-        Expr::BinaryOp {
-            left,
-            op: op @ (Arrow | HashArrow),
-            right,
-        } => {
-            if !as_json(left) {
-                return false;
-            } else if *op == Arrow {
-                *expr = call("dialect_jsonb_element", [take(left), take(right)]);
-            }
-        }
-        _ => return false,
-    }
-    true
+pub(super) fn as_jsonb(json: &str) -> Result<String> {
+    normalized(parse(json)?, 0)
 }

@@ -13,15 +13,19 @@ mod binary;
 mod call;
 mod cast;
 mod common_types;
+mod compiled;
 mod correlation;
 mod datetime;
 mod datum;
 mod dimensions;
 mod division;
 mod duplicates;
+mod fences;
+mod functions;
 mod information;
 mod input;
 mod intervals;
+pub(crate) mod job_values;
 mod json;
 mod matching;
 mod math;
@@ -36,6 +40,7 @@ mod shared_columns;
 pub(crate) mod source_columns;
 mod source_types;
 mod strings;
+mod subqueries;
 mod text_types;
 mod to_char;
 mod to_date;
@@ -49,11 +54,14 @@ use std::sync::Arc;
 
 use datafusion::execution::{SessionState, SessionStateBuilder, SessionStateDefaults};
 use datafusion::optimizer::Analyzer;
+use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 
 pub(crate) use self::cast::from_text;
+pub use self::compiled::Postgres;
 pub(crate) use self::datum::Datum;
 pub(crate) use self::information::{KEYWORDS, quote, type_named};
 pub(crate) use self::intervals::check_units;
+pub(crate) use self::names::except;
 pub(crate) use self::planner::as_shown;
 pub(crate) use self::text_types::TextType;
 pub(crate) use self::translate::translate;
@@ -67,12 +75,24 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionState {
     let mut planners = SessionStateDefaults::default_expr_planners();
     planners.insert(0, Arc::new(planner::Planner));
     let mut rules = Analyzer::new().rules;
+    rules.insert(0, Arc::new(subqueries::Subqueries));
     rules.insert(0, Arc::new(common_types::CommonTypes));
     rules.insert(0, Arc::new(dimensions::Dimensions));
     rules.insert(0, Arc::new(source_types::SourceTypes));
     rules.push(Arc::new(analysis::AfterCoercion));
+    rules.push(Arc::new(fences::Fences));
+    // No table takes a physical filter, and this rule would copy it through the fences.
+    let mut physical = PhysicalOptimizer::new().rules;
+    physical.retain(|it| !it.name().starts_with("FilterPushdown"));
 
     let mut builder = builder.with_default_features();
+    let options = builder.config().get_or_insert_default().options_mut();
+    // Names are case-sensitive in Flink, in JSON and in Kafka.
+    options.sql_parser.enable_ident_normalization = false;
+    options.sql_parser.map_string_types_to_utf8view = false;
+    options.execution.time_zone = Some(crate::columns::ZONE.parse().expect("the zone exists"));
+    options.sql_parser.collect_spans = true;
+    options.sql_parser.parse_float_as_decimal = true;
     *builder.expr_planners() = Some(planners);
     let functions = builder.scalar_functions().get_or_insert_default();
     for name in call::names().chain(planner::SPECIAL_FORMS) {
@@ -88,6 +108,7 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionState {
             Arc::new(shared_columns::MergePlanner),
         ])
         .with_analyzer_rules(rules)
+        .with_physical_optimizer_rules(physical)
         .build()
 }
 

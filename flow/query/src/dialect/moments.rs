@@ -1,10 +1,28 @@
 //! The running sums behind `sum` and the statistical aggregates, kept as PostgreSQL keeps them.
 
+use super::call::{FLOAT, Overload, overload};
 use super::datum::Datum;
 use super::numeric::Numeric;
 use super::transcendental::root_to;
+use super::type_rules::{Class, UNCONSTRAINED};
 use super::{invalid, out_of_range};
 use crate::Result;
+
+/// A view maintains the count and the spread of a variance itself. The first argument names the aggregate.
+#[rustfmt::skip]
+pub(super) const OVERLOADS: &[Overload] = &[
+    overload("dialect_variance", &[Class::Text, Class::Int, Class::Numeric], |_| UNCONSTRAINED, of_spread),
+    overload("dialect_variance", &[Class::Text, Class::Int, Class::Float], FLOAT, of_spread),
+];
+
+fn of_spread(arguments: &[Datum]) -> Result<Datum> {
+    let mut moments = Moments::new(matches!(arguments[2], Datum::Numeric(_)), false);
+    moments.count = arguments[1].int()? as i64;
+    if !moments.is_exact {
+        moments.floats.xx = arguments[2].float()? / moments.count as f64;
+    }
+    moments.evaluate_with(arguments[0].text()?, || arguments[2].numeric())
+}
 
 /// Sums of floating-point numbers, by the method of Youngs and Cramer.
 #[derive(Clone, Copy, Debug, Default)]
@@ -111,11 +129,22 @@ impl Moments {
 
     /// The result of the aggregate `name`.
     pub(super) fn evaluate(&self, name: &str) -> Result<Datum> {
+        let (count, sum) = (Numeric::new(self.count, 0), &self.sum);
+        self.evaluate_with(name, || {
+            Ok(count
+                .multiply(&self.squares)
+                .add(&sum.multiply(sum).negate()))
+        })
+    }
+
+    fn evaluate_with(&self, name: &str, spread: impl Fn() -> Result<Numeric>) -> Result<Datum> {
         let divisor = self.count - i64::from(name.ends_with("_samp"));
         if divisor <= 0 {
             return Ok(Datum::Null);
         } else if self.is_exact {
-            return self.evaluate_exactly(name, divisor).map(Datum::from);
+            return self
+                .evaluate_exactly(name, divisor, spread)
+                .map(Datum::from);
         }
 
         let (Floats { x, y, xx, yy, xy }, n) = (self.floats, divisor as f64);
@@ -141,12 +170,17 @@ impl Moments {
         }))
     }
 
-    fn evaluate_exactly(&self, name: &str, divisor: i64) -> Result<Numeric> {
+    fn evaluate_exactly(
+        &self,
+        name: &str,
+        divisor: i64,
+        spread: impl Fn() -> Result<Numeric>,
+    ) -> Result<Numeric> {
         if name.ends_with("total") {
             return Ok(self.sum.clone());
         }
         let count = Numeric::new(self.count, 0);
-        let spread = (count.multiply(&self.squares)).add(&self.sum.multiply(&self.sum).negate());
+        let spread = spread()?;
         if spread.signum() <= 0 {
             return Ok(Numeric::new(0, 0));
         }

@@ -25,7 +25,8 @@ use super::strings::AS_TEXT;
 use super::text_types::TextType;
 use super::type_rules::{
     Class, UNCONSTRAINED, WHOLE_MAX, common_integer, common_numeric, decimal, digits, element_type,
-    has_own_order, has_variable_scale, has_zone, is_encoded, portable_type, timestamp, variable,
+    has_own_order, has_variable_scale, has_zone, is_encoded, is_jsonb, portable_type, timestamp,
+    variable,
 };
 use super::unsupported;
 use crate::columns::ZONE;
@@ -211,7 +212,9 @@ pub(super) enum Purpose {
 
 pub(super) fn common_type(types: &[DataType], purpose: Purpose) -> Option<DataType> {
     let class = types.iter().map(Class::of).max()?;
-    if matches!(class, Class::Padded | Class::Json) {
+    if class == Class::Json && types.iter().any(is_jsonb) {
+        return Some(TextType::Jsonb.data_type());
+    } else if matches!(class, Class::Padded | Class::Json) {
         // Each converts to the other, so the first one wins.
         let is_uniform = |it: &DataType| *it == types[0] || class == Class::Padded;
         let keeps_first = purpose == Purpose::Choice && types.iter().all(is_uniform);
@@ -488,6 +491,12 @@ impl ExprPlanner for Planner {
                 raw.right = resolved("dialect_regex", vec![raw.right], schema)?;
                 return Ok(PlannerResult::Original(raw));
             }
+            Op::Arrow | Op::LongArrow if is_jsonb(&types[0]) && types[1].is_integer() => {
+                format!("dialect_jsonb{}", raw.op)
+            }
+            Op::StringConcat | Op::AtArrow | Op::ArrowAt if types.iter().any(is_jsonb) => {
+                return Err(no_overload(&raw.op.to_string(), &types).into());
+            }
             Op::StringConcat if types.contains(&DataType::Binary) => {
                 for operand in [&mut raw.left, &mut raw.right] {
                     if is_untyped(operand) {
@@ -571,6 +580,9 @@ impl ExprPlanner for Planner {
                 unify(all.collect(), Purpose::Choice, schema)?;
                 std::mem::take(value)
             }
+            (QUANTIFIED, _) if types.iter().map(element_type).any(is_jsonb) => {
+                return Err(unsupported("ANY or ALL of an array of jsonb").into());
+            }
             (QUANTIFIED, [_, _, value, array]) => {
                 unify_with_elements(value, array, schema)?;
                 resolved(&name, raw.args, schema)?
@@ -578,7 +590,9 @@ impl ExprPlanner for Planner {
             ("greatest" | "least", arguments @ [_, ..]) => {
                 unify(arguments.iter_mut().collect(), Purpose::Choice, schema)?;
                 let common = arguments[0].get_type(schema)?;
-                if !has_own_order(&common) && !is_encoded(&common) {
+                if is_jsonb(&common) {
+                    return Err(no_overload(&name, &types).into());
+                } else if !has_own_order(&common) && !is_encoded(&common) {
                     return Ok(PlannerResult::Original(raw));
                 }
                 call(&format!("dialect_{name}"), raw.args)

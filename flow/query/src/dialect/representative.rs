@@ -69,6 +69,7 @@ impl ScalarUDFImpl for Representative {
         for value in values.iter_mut().filter(|it| !it.is_null()) {
             let key = match &*value {
                 Datum::Interval(interval) => interval.length().to_string(),
+                Datum::Text(json) => flow_model::jsonb::key(json).map_err(super::invalid)?,
                 Datum::Padded(_) => value.text()?.to_owned(),
                 Datum::Other(_) => comparable(value)?.to_text()?,
                 number => number.numeric()?.trimmed().to_string(),

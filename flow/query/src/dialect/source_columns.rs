@@ -1,9 +1,9 @@
-//! Gives the text of a captured `char(n)` or interval the type that the dialect has for it.
+//! Gives the text of a captured `char(n)`, interval or JSON the type that the dialect has for it.
 
 use std::sync::Arc;
 
 use chrono_tz::Tz;
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::logical_expr::{Expr, Operator, lit};
 use flow_model::SourceType;
@@ -15,15 +15,35 @@ use super::text_types::TextType;
 use super::type_rules::INTERVAL;
 use crate::{Result, Table};
 
+/// Returns the type of a column of text, or of arrays of text, that has this source type.
+pub(super) fn data_type(plain: &DataType, source: Option<&SourceType>) -> DataType {
+    match (plain, source) {
+        (DataType::List(element), Some(_)) => {
+            DataType::new_list(data_type(element.data_type(), source), true)
+        }
+        (DataType::Utf8, Some(SourceType::Padded(_))) => TextType::Padded.data_type(),
+        (DataType::Utf8, Some(SourceType::Json)) => TextType::Json.data_type(),
+        (DataType::Utf8, Some(SourceType::Jsonb)) => TextType::Jsonb.data_type(),
+        (DataType::Utf8, Some(SourceType::Interval)) => INTERVAL,
+        _ => plain.clone(),
+    }
+}
+
+pub(super) fn convert_column(column: ArrayRef, to: &DataType) -> Result<ArrayRef> {
+    if column.data_type() == to {
+        return Ok(column);
+    }
+    let (target, texts) = (Target::from(to.clone()), Datum::column(&column)?);
+    let values = texts.iter().map(|it| target.convert(it, Tz::UTC));
+    Datum::collect(values.collect::<Result<_>>()?, to)
+}
+
 /// Returns the schema that queries see of a table whose rows have the `plain` one.
 pub(crate) fn schema(table: &dyn Table, plain: &Schema) -> SchemaRef {
     let fields = plain.fields().iter().enumerate().map(|(at, field)| {
-        let data_type = match (field.data_type(), table.source_type(at)) {
-            (DataType::Utf8, Some(SourceType::Padded(_))) => TextType::Padded.data_type(),
-            (DataType::Utf8, Some(SourceType::Interval)) => INTERVAL,
-            (own, _) => own.clone(),
-        };
-        (**field).clone().with_data_type(data_type)
+        (**field)
+            .clone()
+            .with_data_type(data_type(field.data_type(), table.source_type(at).as_ref()))
     });
     Arc::new(Schema::new(Vec::from_iter(fields)))
 }
@@ -33,15 +53,11 @@ pub(crate) fn convert(batch: RecordBatch, schema: &SchemaRef) -> Result<RecordBa
     if batch.schema() == *schema {
         return Ok(batch);
     }
-    let (_, mut columns, rows) = batch.into_parts();
-    for (column, field) in columns.iter_mut().zip(schema.fields()) {
-        if column.data_type() != field.data_type() {
-            let target = Target::from(field.data_type().clone());
-            let texts = Datum::column(column.as_ref())?;
-            let values = texts.iter().map(|it| target.convert(it, Tz::UTC));
-            *column = Datum::collect(values.collect::<Result<_>>()?, field.data_type())?;
-        }
-    }
+    let (_, columns, rows) = batch.into_parts();
+    let columns = columns.into_iter().zip(schema.fields());
+    let columns = columns
+        .map(|(it, field)| convert_column(it, field.data_type()))
+        .collect::<Result<_>>()?;
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     Ok(RecordBatch::try_new_with_options(
         Arc::clone(schema),
@@ -54,7 +70,7 @@ pub(crate) fn convert(batch: RecordBatch, schema: &SchemaRef) -> Result<RecordBa
 pub(crate) fn plain_filter(table: &dyn Table, filter: &Expr) -> Option<Expr> {
     let source =
         |name: &str| table.source_type(table.fields().iter().position(|it| it.name == name)?);
-    let is_converted = |it| matches!(it, SourceType::Padded(_) | SourceType::Interval);
+    let is_converted = |it| data_type(&DataType::Utf8, Some(&it)) != DataType::Utf8;
     if !filter
         .column_refs()
         .iter()

@@ -22,7 +22,7 @@ use super::datum::Datum;
 use super::duplicates::{can_repeat_key, show_original_keys};
 use super::invalid;
 use super::planner::{call, literal_text, wrap};
-use super::type_rules::Class;
+use super::type_rules::{Class, element_type};
 use crate::Error;
 use crate::error::code;
 use crate::provider::Provider;
@@ -31,8 +31,8 @@ use crate::provider::Provider;
 const POSITION: &str = "dialect_label_position";
 pub(super) const OVERLOADS: &[Overload] =
     &[overload(POSITION, &[Class::Text], INT, position).variadic()];
-/// The functions whose result is one of their arguments.
-const CHOOSING: &str = "coalesce nvl min max any_value first_value last_value nth_value lag lead";
+/// The functions whose result consists of their arguments. An array has the source type of its elements.
+const CHOOSING: &str = "coalesce nvl min max any_value first_value last_value nth_value lag lead array_element array_slice array_agg make_array";
 /// The functions that ignore the case of a `citext`, besides those with patterns.
 const SEARCHING: [&str; 4] = ["strpos", "replace", "split_part", "translate"];
 
@@ -86,10 +86,19 @@ fn column_types(plan: &LogicalPlan) -> Vec<Option<SourceType>> {
             };
             let fields = plan.schema().fields().iter();
             fields
-                .map(|it| own(it.name()).filter(|_| *it.data_type() == DataType::Utf8))
+                .map(|it| {
+                    own(it.name()).filter(|_| *element_type(it.data_type()) == DataType::Utf8)
+                })
                 .collect()
         }
         LogicalPlan::Projection(it) => computed(&it.expr),
+        LogicalPlan::Unnest(it) => {
+            let below = column_types(&it.input);
+            it.dependency_indices
+                .iter()
+                .map(|at| below[*at].clone())
+                .collect()
+        }
         LogicalPlan::Distinct(Distinct::On(it)) => computed(&it.select_expr),
         LogicalPlan::Union(_) | LogicalPlan::RecursiveQuery(_) | LogicalPlan::SubqueryAlias(_) => {
             let all = Vec::from_iter(inputs.iter().map(|it| column_types(it)));
@@ -156,7 +165,12 @@ impl<'a> Scope<'a> {
             _ => return None,
         };
         CHOOSING.split(' ').find(|it| *it == name)?;
-        self.common_type(arguments.iter())
+        let has_subscripts = ["array_element", "array_slice"].contains(&name);
+        self.common_type(
+            arguments
+                .iter()
+                .take(if has_subscripts { 1 } else { usize::MAX }),
+        )
     }
 
     /// Beside text, a `citext` is text.
@@ -218,7 +232,15 @@ impl<'a> Scope<'a> {
         let (name, is_caseless) = (function.name(), source == SourceType::Caseless);
         let searches = SEARCHING.contains(&name) || name.starts_with("regexp_");
         match name {
-            "greatest" | "least" => refuse(&source, name),
+            "greatest" | "least" | "array_min" | "array_max" | "array_sort" => {
+                refuse(&source, name)
+            }
+            "array_element" | "array_slice" | "array_length" | "array_to_string" => Ok(()),
+            _ if is_caseless
+                && (name.starts_with("array") || ["@>", "<@", "&&"].contains(&name)) =>
+            {
+                refuse(&source, name)
+            }
             QUANTIFIED
                 if is_caseless || !matches!(literal_text(&function.args[0]), Some("=" | "<>")) =>
             {

@@ -1,4 +1,4 @@
-//! `char(n)` and `json`, which Arrow lacks. Each is a struct of a shape that no table has, so that
+//! `char(n)`, `json` and `jsonb`, which Arrow lacks. Each is a struct of a shape that no table has, so that
 //! DataFusion moves such values but cannot take them for text.
 
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use crate::Result;
 pub(crate) enum TextType {
     Padded,
     Json,
+    Jsonb,
 }
 
 impl TextType {
@@ -22,6 +23,7 @@ impl TextType {
         match self {
             Self::Padded => "bpchar",
             Self::Json => "json",
+            Self::Jsonb => "jsonb",
         }
     }
 
@@ -46,7 +48,7 @@ impl TextType {
         };
         let has_shape =
             *text.data_type() == DataType::LargeUtf8 && *blanks.data_type() == DataType::UInt32;
-        let mut all = [Self::Padded, Self::Json].into_iter();
+        let mut all = [Self::Padded, Self::Json, Self::Jsonb].into_iter();
         all.find(|it| has_shape && text.name() == it.name())
     }
 
@@ -67,7 +69,7 @@ impl TextType {
         )?))
     }
 
-    /// The values of a column of either type.
+    /// The values of a column of any of these types.
     pub(super) fn texts(array: &dyn Array) -> impl Iterator<Item = Option<String>> {
         let parts = array.as_struct().columns();
         let (texts, blanks) = (

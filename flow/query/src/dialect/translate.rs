@@ -14,7 +14,7 @@ use datafusion::sql::sqlparser::ast::{
 use super::aggregates::{OF_ONE, OF_TWO};
 use super::arrays::QUANTIFIED;
 use super::cast::Target;
-use super::json::extract_from_jsonb;
+use super::functions::check_name;
 use super::names::{can_repeat, check_single_use, resolve_order, resolve_select};
 use super::planner::{CAST, LIKE_OTHERS, UNIFY};
 use super::series::{self, SERIES};
@@ -84,7 +84,6 @@ impl VisitorMut for Translator {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
-        extract_from_jsonb(expr);
         quote_fields(expr);
         bind_minus(expr);
         keep_least_bigint(expr);
@@ -550,7 +549,7 @@ fn translate_expr(expr: &mut Expr) -> Result<()> {
         }
         Expr::Function(function) => match translate_function(function) {
             Some(translated) => translated,
-            None => return Ok(()),
+            None => return check_name(&parts(&function.name).join(".").to_lowercase()),
         },
         _ => return Ok(()),
     };

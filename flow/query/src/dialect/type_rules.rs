@@ -63,7 +63,7 @@ impl Class {
             _ if data_type.is_numeric() || *data_type == UNCONSTRAINED => Self::Numeric,
             _ => match TextType::of(data_type) {
                 Some(TextType::Padded) => Self::Padded,
-                Some(TextType::Json) => Self::Json,
+                Some(TextType::Json | TextType::Jsonb) => Self::Json,
                 None => Self::Other,
             },
         }
@@ -107,6 +107,10 @@ pub(super) fn timestamp(has_zone: bool) -> DataType {
 
 pub(super) fn has_zone(data_type: &DataType) -> bool {
     matches!(data_type, DataType::Timestamp(_, Some(_)))
+}
+
+pub(super) fn is_jsonb(data_type: &DataType) -> bool {
+    TextType::of(data_type) == Some(TextType::Jsonb)
 }
 
 pub(super) fn has_variable_scale(data_type: &DataType) -> bool {

@@ -10,7 +10,8 @@ use crate::dialect::{TextType, UNCONSTRAINED};
 pub(super) const EPOCH_DAYS: i32 = 10_957;
 pub(crate) const EPOCH_MICROS: i64 = EPOCH_DAYS as i64 * 86_400_000_000;
 
-const ARRAYS: [Type; 15] = [
+const ARRAYS: [Type; 16] = [
+    Type::JSONB_ARRAY,
     Type::BOOL_ARRAY,
     Type::INT2_ARRAY,
     Type::INT4_ARRAY,
@@ -55,6 +56,7 @@ pub(crate) fn postgres_type(data_type: &DataType) -> Type {
                 .find(|array| *array.kind() == kind)
                 .unwrap_or(Type::JSON)
         }
+        own if TextType::of(own) == Some(TextType::Jsonb) => Type::JSONB,
         DataType::Struct(_) | DataType::Map(..) => Type::JSON,
         _ => Type::TEXT,
     }

@@ -95,6 +95,8 @@ fn normalize(postgres: &Type, column: &ArrayRef) -> Result<ArrayRef> {
             | Type::BPCHAR_ARRAY
             | Type::JSON
             | Type::JSON_ARRAY
+            | Type::JSONB
+            | Type::JSONB_ARRAY
             | Type::NUMERIC
             | Type::NUMERIC_ARRAY
     ) {
@@ -179,6 +181,10 @@ fn write_binary(out: &mut BytesMut, postgres: &Type, column: &dyn Array, row: us
             .try_for_each(|index| write(out, element, FieldFormat::Binary, &list, index));
     }
     match *postgres {
+        // The first byte is the version of the format.
+        Type::JSONB => {
+            out.put_slice(format!("\x01{}", text_form(postgres, column, row)?).as_bytes())
+        }
         Type::BOOL => out.put_u8(column.as_boolean().value(row).into()),
         Type::INT2 => out.put_i16(value::<arrow::Int16Type>(column, row)),
         Type::INT4 => out.put_i32(value::<arrow::Int32Type>(column, row)),

@@ -52,6 +52,13 @@ impl Current {
     }
 }
 
+/// What a name stands for.
+pub(crate) enum Found {
+    Table(Current),
+    /// A plain view, with its declaration.
+    View(String),
+}
+
 /// Connects at its first use.
 pub struct LiveCatalog {
     /// The connection settings of the cluster.
@@ -118,7 +125,7 @@ impl LiveCatalog {
         name: &str,
         access: Access,
         error: Option<&str>,
-    ) -> Result<Option<Current>> {
+    ) -> Result<Option<Found>> {
         let unreachable = |cause| format!("{}: {cause}", Self::UNREACHABLE);
         let client = wait(self.client()).map_err(unreachable)?;
         let (topics, mut tables) = wait(readable(client)).map_err(unreachable)?;
@@ -136,8 +143,19 @@ impl LiveCatalog {
             && rights.is_none_or(|it| it.topics.contains(name));
 
         match (&tables[..], access) {
+            ([table], Access::Write) if table.view.is_some() => {
+                Err("it is a view; write to its table".to_owned().into())
+            }
+            ([table], Access::Read) if let Some(view) = table.view.clone() => {
+                let view = view?;
+                Ok(Some(Found::View(flow_sql::view_declaration(
+                    &view.table.to_table(name)?,
+                    &view.query,
+                    &view.picked,
+                ))))
+            }
             ([table], _) if access == Access::Read || table.is_standalone => {
-                self.job_table(table, access).map(Some)
+                Ok(Some(Found::Table(self.job_table(table, access)?)))
             }
             ([first, second, ..], Access::Read) => Err(format!(
                 "several jobs write it; name one, as in `{}`.`{name}` or `{}`.`{name}`",
@@ -150,7 +168,9 @@ impl LiveCatalog {
             {
                 Err(format!("it holds the results of job '{}'", owned.job).into())
             }
-            _ if is_topic => self.topic(client, (schema, name), access, error),
+            _ if is_topic => Ok(self
+                .topic(client, (schema, name), access, error)?
+                .map(Found::Table)),
             _ => Ok(None),
         }
     }
@@ -219,6 +239,10 @@ impl LiveCatalog {
 }
 
 impl Catalog for LiveCatalog {
+    fn dialect(&self) -> Option<&'static dyn flow_model::dialect::Dialect> {
+        super::dialect()
+    }
+
     fn has_exact_rules(&self) -> bool {
         true
     }
@@ -229,9 +253,12 @@ impl Catalog for LiveCatalog {
         name: &str,
         access: Access,
     ) -> Result<Option<String>, String> {
-        let found = self
-            .find(schema, name, access, None)
-            .map(|it| it.as_ref().map(Current::declaration));
+        let found = self.find(schema, name, access, None).map(|it| {
+            it.map(|found| match found {
+                Found::Table(table) => table.declaration(),
+                Found::View(text) => text,
+            })
+        });
         found.map_err(|cause| format!("table `{name}`: {cause}"))
     }
 

@@ -2,6 +2,9 @@
 //! definitions from here.
 
 pub mod created;
+mod dialect;
+#[doc(hidden)]
+pub mod fixtures;
 mod iceberg;
 mod json_shape;
 mod live;
@@ -15,6 +18,8 @@ pub mod topic;
 mod typed;
 #[doc(hidden)]
 pub mod upkeep;
+#[doc(hidden)]
+pub mod views;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -25,9 +30,11 @@ use flow_state::{Error, Result};
 use futures::{StreamExt, TryStreamExt, stream};
 use thalweg_client::Client;
 
+#[doc(hidden)]
+pub use dialect::{dialect, set_dialect};
 pub use iceberg::iceberg_declaration;
-pub(crate) use live::Current;
 pub use live::LiveCatalog;
+pub(crate) use live::{Current, Found};
 pub(crate) use outputs::Outputs;
 pub(crate) use pinned::PinnedCatalog;
 
@@ -78,9 +85,12 @@ pub struct JobTableEntry {
     pub is_standalone: bool,
     /// The `WATERMARK FOR` clause of such a table.
     watermark: Option<String>,
+    /// If it is a plain view, its definition or why that is unknown.
+    #[doc(hidden)]
+    pub view: Option<Result<views::StoredView, String>>,
 }
 
-/// The names of the topics that are tables, and the tables of this pool's jobs.
+/// The names of the topics that are tables, and this pool's tables and views.
 pub async fn list(client: &Arc<Client>) -> Result<(Vec<String>, Vec<JobTableEntry>)> {
     list_except(client, &BTreeSet::new()).await
 }
@@ -91,12 +101,15 @@ pub async fn list(client: &Arc<Client>) -> Result<(Vec<String>, Vec<JobTableEntr
 pub async fn readable(client: &Arc<Client>) -> Result<(Vec<String>, Vec<JobTableEntry>)> {
     let all = stored::read(client, None).await?.into_iter();
     let all = Vec::from_iter(all.filter_map(|(topic, it)| Some((topic, it.definition?))));
+    // A producer can name any job as the writer, so only the job of the topic's own name is believed.
     let sole_writer = |topic: &String, it: &stored::Definition| {
         let is_whole = it.is_only_output && !it.is_retired && it.name == *topic;
         Some(
             it.writer
                 .as_ref()
-                .filter(|writer| is_whole && writer.is_local())?
+                .filter(|writer| {
+                    is_whole && writer.is_local() && writer.job == crate::job::legal_name(topic)
+                })?
                 .job
                 .clone(),
         )
@@ -121,7 +134,9 @@ pub async fn readable(client: &Arc<Client>) -> Result<(Vec<String>, Vec<JobTable
             }
             false => *name == topic || !(definition.is_retired || existing.contains(name)),
         };
-        if let Some(published) = definition.table.filter(|_| may_have_name) {
+        if definition.is_view && !names.contains(&topic) {
+            tables.push(JobTableEntry::of_view(topic, None));
+        } else if let Some(published) = definition.table.filter(|_| may_have_name) {
             tables.push(JobTableEntry {
                 is_standalone: definition.writer.is_none(),
                 job: definition
@@ -130,6 +145,7 @@ pub async fn readable(client: &Arc<Client>) -> Result<(Vec<String>, Vec<JobTable
                 name: definition.name,
                 published,
                 watermark: definition.watermark,
+                view: None,
             });
         }
     }
@@ -178,12 +194,16 @@ async fn standalone_tables(client: &Arc<Client>) -> Result<Vec<JobTableEntry>> {
         records => records?,
     };
     let entries = records.into_values().filter_map(|record| {
+        if let Some(view) = record.view {
+            return Some(JobTableEntry::of_view(record.name, Some((view, record.id))));
+        }
         Some(JobTableEntry {
             job: flow_sql::DEFAULT_SCHEMA.to_owned(),
             name: record.name,
             published: record.table?,
             is_standalone: true,
             watermark: record.watermark,
+            view: None,
         })
     });
     Ok(entries.collect())
@@ -201,6 +221,7 @@ async fn tables_of(client: &Arc<Client>, job: String) -> Result<Vec<JobTableEntr
         published,
         is_standalone: false,
         watermark: None,
+        view: None,
     };
     Ok(tables.into_iter().map(entry).collect())
 }

@@ -4,16 +4,27 @@
 use std::sync::{Arc, Mutex};
 
 use flow_connect::tables::location_of;
-use flow_model::Options;
+use flow_model::{Options, SOURCE_TYPE, SourceType};
 use flow_sql::{Access, Catalog, TYPED_SCHEMA};
 
-use super::{LiveCatalog, iceberg_declaration, lock};
+use super::{Current, LiveCatalog, iceberg_declaration, lock};
 use crate::state::manifest::Definitions;
 
 const REGISTRY: &str = "registry";
 /// The question that the jobs of release 0.5.0 and earlier have not asked.
-const RULES: &str = "rules";
-const EXACT: &str = "exact";
+pub(super) const RULES: &str = "rules";
+pub(super) const EXACT: &str = "exact";
+const PADDING: &str = "padding";
+
+/// Returns the key under which a job stores the definition of a table.
+pub(super) fn question(schema: Option<&str>, name: &str, access: Access) -> String {
+    let verb = if access == Access::Read {
+        "read"
+    } else {
+        "write"
+    };
+    format!("{verb} {}/{name}", schema.unwrap_or_default())
+}
 
 /// Gives the stored answers, and asks a cluster for the others if it has one.
 #[derive(Default)]
@@ -62,6 +73,21 @@ impl PinnedCatalog {
         Definitions::from_iter((!stored.is_empty()).then(|| (RULES.to_owned(), rules)))
     }
 
+    /// Returns the entry that tells a job of release 0.5.0 which columns of a table are `char(n)`,
+    /// so that its readers can compare them. It is separate because that release refuses such options.
+    pub(crate) fn padding(question: &str, table: &Current) -> Option<(String, String)> {
+        let padded = table
+            .source_types
+            .iter()
+            .filter(|it| matches!(SourceType::parse(it.1), Some(SourceType::Padded(_))));
+        let option = |(name, text): (&String, &String)| {
+            let [name, text] = [name, text].map(|it| it.replace('\'', "''"));
+            format!(", '{SOURCE_TYPE}{name}' = '{text}'")
+        };
+        let options = String::from_iter(padded.map(option));
+        (!options.is_empty()).then(|| (format!("{PADDING} {question}"), options))
+    }
+
     /// The answers that it has given.
     pub(crate) fn used(&self) -> Definitions {
         lock(&self.used).clone()
@@ -94,6 +120,10 @@ impl PinnedCatalog {
 }
 
 impl Catalog for PinnedCatalog {
+    fn dialect(&self) -> Option<&'static dyn flow_model::dialect::Dialect> {
+        super::dialect()
+    }
+
     fn has_exact_rules(&self) -> bool {
         let is_exact =
             self.stored.is_empty() || self.stored.get(RULES).is_some_and(|it| it == EXACT);
@@ -107,12 +137,7 @@ impl Catalog for PinnedCatalog {
         name: &str,
         access: Access,
     ) -> Result<Option<String>, String> {
-        let verb = if access == Access::Read {
-            "read"
-        } else {
-            "write"
-        };
-        let question = format!("{verb} {}/{name}", schema.unwrap_or_default());
+        let question = question(schema, name, access);
         // A job that was planned for the records of a topic keeps that meaning.
         let is_of_table =
             |it: &String| it.starts_with("read ") && it.ends_with(&format!("/{name}"));
@@ -122,7 +147,17 @@ impl Catalog for PinnedCatalog {
         {
             return Ok(None);
         }
-        self.answer(question, |live| live.table(schema, name, access))
+        let padding = self.stored.get_key_value(&format!("{PADDING} {question}"));
+        let mut answer = self.answer(question, |live| live.table(schema, name, access))?;
+        if let (Some(text), Some((key, options))) = (&mut answer, padding)
+            && text.ends_with(')')
+        {
+            lock(&self.used).insert(key.clone(), options.clone());
+            if !text.contains(SOURCE_TYPE) {
+                text.insert_str(text.len() - 1, options);
+            }
+        }
+        Ok(answer)
     }
 
     fn iceberg_table(&self, options: &Options) -> Result<Option<String>, String> {

@@ -8,9 +8,23 @@ use flow_state::Result;
 use flow_state::cluster::ClusterConfig;
 
 use super::Script;
-use crate::catalog::{Current, LiveCatalog};
+use crate::catalog::{Current, Found, LiveCatalog};
 use crate::job::Job;
 use crate::state::tables::PublishedTable;
+
+/// Why a job may need other definitions although none has changed.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq)]
+pub enum Trouble {
+    /// It waits for the end of an outage, which says nothing about its records.
+    Outage,
+    /// It has stopped with this error, which may name a record.
+    Failure(String),
+    /// It has set this many records aside.
+    DeadLetters(u64),
+    /// Its user replaces it, perhaps because its types no longer fit.
+    Replacement,
+}
 
 /// Returns the type that holds the values of both, if it is a wider number, and otherwise `old`. A
 /// text among numbers is a bad record, and no reason to compare them all as text.
@@ -164,24 +178,29 @@ fn redeclared(
 
 impl Script {
     /// Returns the script with the current definitions of the inputs that have other types or keys, if
-    /// there are any. Topics without a definition are sampled only for a job that has an `error`.
+    /// there are any. Topics without a definition are sampled only for a job that has `trouble`.
     #[doc(hidden)]
     pub fn with_current_inputs(
         &self,
         job: &Job,
         live: &LiveCatalog,
-        error: Option<&str>,
+        trouble: Option<&Trouble>,
     ) -> Result<Option<Self>> {
-        // The error of an outage names no record.
-        let must_widen = error.is_some_and(|it| it.is_empty() || it.contains(" offset "));
+        let (must_widen, error) = match trouble {
+            None | Some(Trouble::Outage) => (false, ""),
+            Some(Trouble::Failure(error)) => (true, error.as_str()),
+            Some(Trouble::DeadLetters(_) | Trouble::Replacement) => (true, ""),
+        };
         self.with_inputs(job, must_widen, |schema, name, stored| {
-            if error.is_none() && stored.contains(ROW_PER_RECORD) {
+            if trouble.is_none() && stored.contains(ROW_PER_RECORD) {
                 return Ok(None);
             }
-            match live.find(schema, name, Access::Read, Some(error.unwrap_or_default())) {
+            match live.find(schema, name, Access::Read, Some(error)) {
                 // The name has become ambiguous, which does not concern a job that knows the topic.
                 Err(flow_state::Error::Failed(_)) => Ok(None),
-                found => found,
+                Err(error) => Err(error),
+                Ok(Some(Found::Table(table))) => Ok(Some(table)),
+                Ok(Some(Found::View(_)) | None) => Ok(None),
             }
         })
     }
@@ -222,6 +241,7 @@ impl Script {
         let has_source_types = flow_sql::Catalog::has_exact_rules(
             &*crate::catalog::PinnedCatalog::new(self.bundle.tables.clone()),
         );
+        let mut paddings = Vec::new();
         for (question, stored) in &mut script.bundle.tables {
             let Some((schema, name)) = question
                 .strip_prefix("read ")
@@ -232,6 +252,9 @@ impl Script {
             let Some(now) = find(Some(schema).filter(|it| !it.is_empty()), name, stored)? else {
                 continue;
             };
+            if !has_source_types {
+                paddings.extend(crate::catalog::PinnedCatalog::padding(question, &now));
+            }
             // The consumers of a job of release 0.5.0 keep their topic while its values fit.
             let keeps_width = !has_source_types && !must_widen && schema == flow_sql::TYPED_SCHEMA;
             // A name that has come to mean another topic, or the records of a table, is not followed.
@@ -251,18 +274,16 @@ impl Script {
                 *stored = text;
             }
         }
+        script.bundle.tables.extend(paddings);
         Ok(Some(script).filter(|it| it.bundle != self.bundle))
     }
 
     /// Whether it creates a materialized view, which must equal its query even if it only grows.
     #[doc(hidden)]
     pub fn has_materialized_view(&self) -> bool {
-        let words = Vec::from_iter(self.text.split_whitespace().map(str::to_uppercase));
-        words.windows(3).any(|it| {
-            (it[0].ends_with("CREATE") || it[0] == "REPLACE")
-                && it[1] == "MATERIALIZED"
-                && it[2] == "VIEW"
-        })
+        flow_sql::defining_queries(&self.text)
+            .iter()
+            .any(|it| it.is_materialized_view)
     }
 }
 

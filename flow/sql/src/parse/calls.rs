@@ -4,6 +4,7 @@ use flow_model::{DataType, Value};
 use flow_plan::Frame;
 
 use super::Parser;
+use super::cursor::Class;
 use super::expression::PREDICATE;
 use crate::ast::{Call, Term, TermKind, Window};
 use crate::{At, Result, fail};
@@ -17,33 +18,51 @@ impl Parser {
     }
 
     pub(super) fn function(&mut self) -> Result<Term> {
-        let (position, written) = (self.position(), self.table_name()?);
+        let (position, mut written) = (self.position(), self.table_name()?);
+        if self.is_lenient && written.qualifiers == ["pg_catalog"] {
+            written.qualifiers.clear();
+        }
         let parts = written.qualifiers.iter().chain([&written.text]);
         let name = Vec::from_iter(parts.map(|part| part.to_uppercase())).join(".");
         if matches!(name.as_str(), "CAST" | "TRY_CAST") {
-            let (value, declared) = self.parenthesized(|parser| {
+            return self.parenthesized(|parser| {
                 let (value, ()) = (parser.term()?, parser.expect("AS")?);
-                match parser.eat("INTERVAL") {
-                    true => parser.cast_to_interval(value),
-                    false => Ok((value, parser.data_type()?)),
+                if parser.is_lenient && (parser.is("INTERVAL )") || !parser.is("INTERVAL")) {
+                    return Ok(Term {
+                        position,
+                        ..parser.cast_of(value, name != "CAST")?
+                    });
                 }
-            })?;
-            return Ok(Term {
-                kind: TermKind::Cast(Box::new(declared), name != "CAST"),
-                args: vec![value],
-                position,
+                let (value, declared) = match parser.eat("INTERVAL") {
+                    true => parser.cast_to_interval(value)?,
+                    false => (value, parser.data_type()?),
+                };
+                Ok(Term {
+                    kind: TermKind::Cast(Box::new(declared), name != "CAST"),
+                    args: vec![value],
+                    position,
+                })
             });
         }
         let before = self.length();
-        let (distinct, args, nulls) = self.parenthesized(|parser| {
+        let (distinct, args, mut order, nulls) = self.parenthesized(|parser| {
             Ok((
                 parser.eat_any(&["DISTINCT", "ALL"]) == Some("DISTINCT"),
                 parser.arguments(&name)?,
+                if parser.is_lenient {
+                    parser.order_by()?
+                } else {
+                    Vec::new()
+                },
                 (name == "ARRAY_AGG")
                     .then(|| parser.eat_any(&["IGNORE NULLS", "RESPECT NULLS"]))
                     .flatten(),
             ))
         })?;
+        let is_within_group = self.is_lenient && self.eat("WITHIN GROUP");
+        if is_within_group {
+            order = self.parenthesized(Self::order_by)?;
+        }
         let mut filter = self.clause("FILTER ( WHERE", |parser| {
             parser
                 .term()
@@ -63,6 +82,8 @@ impl Parser {
                 distinct,
                 filter,
                 over,
+                order,
+                is_within_group,
             })),
             args,
             position,
@@ -89,6 +110,12 @@ impl Parser {
             "JSON_ARRAY" | "JSON_ARRAYAGG" => return self.json_members(false),
             "JSON_VALUE" | "JSON_QUERY" | "JSON_EXISTS" => return self.json_lookup(name),
             _ if self.is(")") => return Ok(Vec::new()),
+            "EXTRACT"
+                if self.is_lenient
+                    && let Some(unit) = self.take(Class::String) =>
+            {
+                vec![self.symbol(&unit.to_uppercase())]
+            }
             "EXTRACT" | "TIMESTAMPADD" | "TIMESTAMPDIFF" => vec![self.unit()?],
             "POSITION" => vec![self.operand(PREDICATE)?],
             "TRIM" => vec![
@@ -101,10 +128,15 @@ impl Parser {
             ],
             _ => vec![self.term()?],
         };
+        if self.is_lenient && name == "SUBSTRING" && self.is("FOR") {
+            args.push(self.constant(Value::Int(1), DataType::Int));
+        }
         let has_keywords = matches!(
             name,
             "EXTRACT" | "POSITION" | "TRIM" | "SUBSTRING" | "OVERLAY"
         );
+        // In `trim(text, characters)`, the text comes first.
+        let is_reversed = self.is_lenient && name == "TRIM" && self.is(",");
         while self.eat(",")
             || (has_keywords && self.eat_any(&["FROM", "FOR", "IN", "PLACING"]).is_some())
         {
@@ -117,7 +149,9 @@ impl Parser {
             );
         }
         args.extend(self.clause("TO", Self::unit)?);
-        if name == "TRIM" && args.len() == 2 {
+        if is_reversed {
+            args.swap(1, 2);
+        } else if name == "TRIM" && args.len() == 2 {
             args.insert(1, self.symbol(" "));
         }
         Ok(args)
@@ -198,16 +232,32 @@ impl Parser {
             return self.name().map(Window::Named);
         }
         self.parenthesized(|parser| {
+            let is_keyword = ["PARTITION", "ROWS", "RANGE", "GROUPS"]
+                .iter()
+                .any(|it| parser.is(it));
+            let base = (parser.is_lenient && parser.is_name() && !is_keyword)
+                .then(|| parser.name())
+                .transpose()?;
             let partition = parser
                 .clause("PARTITION BY", |parser| parser.list(Self::term))?
                 .unwrap_or_default();
+            let (order, start) = (parser.order_by()?, parser.at);
+            let frame = parser
+                .eat_any(&["ROWS", "RANGE"])
+                .map(|unit| parser.frame(unit == "ROWS"));
+            let (frame, bounds) = if parser.is_lenient {
+                parser.count_copied(parser.at - start)?;
+                parser.at = start;
+                (frame.and_then(Result::ok), parser.bounds()?)
+            } else {
+                (frame.transpose()?, None)
+            };
             Ok(Window::Inline {
                 partition,
-                order: parser.order_by()?,
-                frame: parser
-                    .eat_any(&["ROWS", "RANGE"])
-                    .map(|unit| parser.frame(unit == "ROWS"))
-                    .transpose()?,
+                order,
+                frame,
+                bounds,
+                base,
             })
         })
     }

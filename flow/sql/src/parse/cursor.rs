@@ -98,8 +98,10 @@ fn position(location: Location) -> Position {
 
 /// A parser for each part between semicolons.
 pub(crate) fn statements(script: &str) -> Result<Vec<Parser>> {
+    let script = script.trim_start_matches('\u{feff}');
+    let masked = super::postgres::mask_path_operators(script);
     let tokens =
-        Tokenizer::new(&Flink, script.trim_start_matches('\u{feff}')).tokenize_with_location();
+        Tokenizer::new(&Flink, masked.as_deref().unwrap_or(script)).tokenize_with_location();
     let (mut parsers, mut parser) = (Vec::new(), Parser::default());
     for token in tokens.or_else(|error| fail(position(error.location), error.message))? {
         let start = position(token.span.start);
@@ -109,7 +111,10 @@ pub(crate) fn statements(script: &str) -> Result<Vec<Parser>> {
         {
             parser.ambiguous_comment.get_or_insert(start);
         }
-        let mut push = |class, text| {
+        let mut push = |class, mut text: String| {
+            if masked.is_some() {
+                text = text.replace(super::postgres::MASK, "#");
+            }
             parser.tokens.push(Token {
                 class,
                 text,
@@ -175,6 +180,33 @@ impl Parser {
             is_lenient: true,
             ..Self::default()
         }
+    }
+
+    /// As [`Self::lenient`], with the unquoted names of its query in lower case.
+    pub(crate) fn folded(&self) -> Self {
+        let mut parser = self.lenient();
+        let words = parser
+            .tokens
+            .iter_mut()
+            .filter(|it| it.class == Class::Word);
+        let starts_query = |word: &str| {
+            ["SELECT", "WITH"]
+                .iter()
+                .any(|it| word.eq_ignore_ascii_case(it))
+        };
+        for word in words.skip_while(|it| !starts_query(&it.text)) {
+            word.text.make_ascii_lowercase();
+        }
+        parser
+    }
+
+    /// Returns the tokens from `start` up to the cursor as SQL.
+    pub(super) fn text_since(&self, start: usize) -> String {
+        let texts = self.tokens[start..self.at].iter().map(|it| match it.class {
+            Class::String => crate::catalog::literal(&it.text),
+            _ => it.text.clone(),
+        });
+        Vec::from_iter(texts).join(" ")
     }
 
     pub(crate) fn position(&self) -> Position {

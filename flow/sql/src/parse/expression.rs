@@ -8,7 +8,7 @@ const NOT: u8 = 3;
 const IS: u8 = 4;
 /// Operands that bind tighter than this contain no comparison and no `IN`.
 pub(super) const PREDICATE: u8 = 6;
-const SIGN: u8 = 9;
+const SIGN: u8 = 12;
 
 const OPERATORS: &[(u8, &[&str])] = &[
     (1, &["OR"]),
@@ -29,13 +29,21 @@ const OPERATORS: &[(u8, &[&str])] = &[
             "NOT SIMILAR TO",
         ],
     ),
-    (7, &["+", "-"]),
-    (8, &["*", "/", "%", "||"]),
-    (10, &[".", "["]),
+    (8, &["+", "-"]),
+    (9, &["*", "/", "%", "||"]),
+    (13, &[".", "["]),
 ];
 
-/// What queries have beside those.
-const LENIENT_OPERATORS: &[(u8, &[&str])] = &[(PREDICATE, &["ILIKE", "NOT ILIKE"]), (10, &["::"])];
+/// What queries have beside those, or at another level. `>>` is two tokens.
+#[rustfmt::skip]
+const LENIENT_OPERATORS: &[(u8, &[&str])] = &[
+    (PREDICATE, &["ILIKE", "NOT ILIKE"]),
+    (7, &["||", "->", "->>", "# > >", "# >", "@>", "<@", "&&", "&", "|", "<<", "> >"]),
+    (7, &["~", "~*", "!~", "!~*", "~~", "~~*", "!~~", "!~~*"]),
+    (10, &["^"]),
+    (11, &["AT TIME ZONE", "COLLATE"]),
+    (13, &["::"]),
+];
 
 const NILADIC: &[&str] = &[
     "CURRENT_TIMESTAMP",
@@ -62,12 +70,11 @@ impl Parser {
                 } else {
                     &[]
                 };
-                let mut tighter = OPERATORS
-                    .iter()
-                    .chain(further)
-                    .filter(|(level, _)| *level > above);
-                let Some((level, operator)) =
-                    tighter.find_map(|(level, words)| Some((*level, parser.eat_any(words)?)))
+                let mut levels = further.iter().chain(OPERATORS);
+                let next = levels.find_map(|(level, words)| {
+                    Some((*level, *words.iter().find(|it| parser.is(it))?))
+                });
+                let Some((level, operator)) = next.filter(|it| it.0 > above && parser.eat(it.1))
                 else {
                     return Ok(left);
                 };
@@ -99,23 +106,20 @@ impl Parser {
                 args: vec![left],
                 position,
             },
-            "::" => Term {
-                kind: TermKind::Cast(Box::new(self.data_type()?), false),
-                args: vec![left],
-                position,
+            "::" => self.cast_of(left, false)?,
+            "COLLATE" => match self.table_name()? {
+                name if ["C", "default"].contains(&&*name.text) => left,
+                name => return crate::fail(name.position, "only the collation \"C\" is supported"),
             },
+            "AT TIME ZONE" => call("TIMEZONE", vec![self.operand(level)?, left]),
             "ILIKE" => {
                 let operands = [left, self.operand(level)?];
-                call("LIKE", operands.map(|it| call("LOWER", vec![it])).into())
+                match self.clause("ESCAPE", |parser| parser.operand(level))? {
+                    Some(escape) => call("ILIKE", operands.into_iter().chain([escape]).collect()),
+                    None => call("LIKE", operands.map(|it| call("LOWER", vec![it])).into()),
+                }
             }
-            "[" => call(
-                "ITEM",
-                vec![
-                    left,
-                    self.term()
-                        .and_then(|index| self.expect("]").map(|()| index))?,
-                ],
-            ),
+            "[" => self.subscript(left)?,
             "IS" => match self.expect_any(&[
                 "NULL",
                 "UNKNOWN",
@@ -168,7 +172,7 @@ impl Parser {
                 args.extend(self.clause("ESCAPE", |parser| parser.operand(level))?);
                 call(positive.trim_end_matches(" TO"), args)
             }
-            _ => call(operator, vec![left, self.operand(level)?]),
+            _ => call(&operator.replace(' ', ""), vec![left, self.operand(level)?]),
         };
         Ok(if positive == operator {
             term
@@ -190,6 +194,14 @@ impl Parser {
             left.position,
             self.expect_any(&["ALL", "ANY", "SOME"])? == "ALL",
         );
+        if self.is_lenient && !self.is_subquery() {
+            let name = format!("{operator} {}", if is_all { "ALL" } else { "ANY" });
+            return Ok(Term::call(
+                &name,
+                vec![left, self.parenthesized(Self::term)?],
+                position,
+            ));
+        }
         let pair = OPPOSITES.iter().find(|pair| pair.contains(&operator));
         let pair = pair.expect("the operator is a comparison");
         let operator = pair[usize::from((pair[1] == operator) != is_all)];
@@ -223,7 +235,11 @@ impl Parser {
         if self.is("EXISTS (") && self.eat("EXISTS") {
             return Ok(leaf(TermKind::Exists(self.subquery()?)));
         }
-        if let Some(literal) = self.literal()? {
+        if self.is_lenient
+            && let Some(literal) = self.typed_literal()
+        {
+            return Ok(literal);
+        } else if let Some(literal) = self.literal()? {
             return Ok(literal);
         }
         Ok(

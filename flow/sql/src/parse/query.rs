@@ -28,22 +28,34 @@ impl Parser {
             let position = parser.position();
             let view = |parser: &mut Self| {
                 let (name, columns) = (parser.name()?, parser.names()?);
-                let query = parser.expect("AS").and_then(|()| parser.subquery())?;
+                parser.expect("AS")?;
+if parser.is_lenient {
+parser.eat_any(&["MATERIALIZED", "NOT MATERIALIZED"]);
+}
+let query = parser.subquery()?;
                 parser.locals.push(name.text.clone());
                 Ok((name, columns, *query))
             };
-            let outer_locals = parser.locals.len();
+            if parser.is("WITH RECURSIVE _ AS") || parser.is("WITH RECURSIVE _ (") && !parser.is("_ _ AS") {
+return fail(position, "a job cannot maintain WITH RECURSIVE; write a join for each level, or use it in the query that reads the view");
+}
+let outer_locals = parser.locals.len();
             let with = parser
                 .clause("WITH", |parser| parser.list(view))?
                 .unwrap_or_default();
             let (body, order) = (parser.unions()?, parser.order_by()?);
-            let mut limit = parser.clause("LIMIT", Self::integer)?;
+            if parser.is_lenient {
+parser.eat("LIMIT ALL");
+}
+let mut limit = parser.clause("LIMIT", Self::integer)?;
             let offset = parser.clause("OFFSET", Self::integer)?.unwrap_or(0);
             parser.eat_any(&["ROWS", "ROW"]);
             if parser.eat_any(&["FETCH FIRST", "FETCH NEXT"]).is_some() {
-                limit = Some(parser.integer()?);
-                parser.expect_any(&["ROWS ONLY", "ROW ONLY"])?;
-            }
+                limit = Some(if parser.is_lenient && parser.is("_ ONLY") { 1 } else { parser.integer()? });
+parser.expect_any(&["ROWS ONLY", "ROW ONLY"])?;
+} else if parser.is_lenient && limit.is_none() {
+limit = parser.clause("LIMIT", Self::integer)?.or((offset > 0).then_some(u32::MAX as usize));
+}
             if offset > 0 && limit.is_none() {
                 return fail(parser.position(), "OFFSET needs a LIMIT");
             }
@@ -143,6 +155,10 @@ impl Parser {
             ))
         };
         let mut select = Select {
+            distinct_on: match self.is_lenient && self.eat("DISTINCT ON") {
+                true => self.group(Self::term)?,
+                false => Vec::new(),
+            },
             distinct: self.eat_any(&["DISTINCT", "ALL"]) == Some("DISTINCT"),
             items: self.list(|parser| Ok((parser.term()?, parser.alias()?)))?,
             from: self.clause("FROM", Self::joins)?.unwrap_or_default(),

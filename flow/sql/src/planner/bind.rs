@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use flow_expr::{Expr, ExprKind, source_types};
-use flow_model::DataType;
+use flow_model::{DataType, SourceType};
 use flow_plan::Position;
 
 use super::flink_functions::Usage;
 use super::graph::Named;
 use super::rewrite::{as_column, columns_of, conjuncts, factored, renumber};
 use super::{Planner, unknown};
-use crate::ast::{Name, Term, TermKind, Window};
+use crate::ast::{Name, OTHER_CAST, Term, TermKind, VERBATIM, Window};
 use crate::{At, Result, fail};
 
 /// After `GROUP BY`, input columns are numbered from here until they are matched with a key.
@@ -47,6 +47,8 @@ pub(super) struct Scope {
     pub(super) correlation: Vec<Expr>,
     /// The node of an aggregate without `GROUP BY`.
     pub(super) total: Option<usize>,
+    /// Whether the next function that returns rows may multiply those of `node`.
+    pub(super) may_multiply: bool,
 }
 
 pub(super) fn bindings(table: Option<&Name>, items: Vec<Named>) -> Vec<Binding> {
@@ -62,7 +64,7 @@ pub(super) fn bindings(table: Option<&Name>, items: Vec<Named>) -> Vec<Binding> 
 }
 
 fn fields(row: &Expr) -> Vec<Named> {
-    let (DataType::Row(fields), None) = (&row.data_type, source_types::of(&row.data_type)) else {
+    let (DataType::Row(fields), None) = (&row.data_type, SourceType::of(&row.data_type)) else {
         return Vec::new();
     };
     fields
@@ -296,6 +298,57 @@ impl Planner<'_> {
     }
 
     pub(super) fn resolve(&mut self, scope: &mut Scope, term: &Term) -> Result<Expr> {
+        if self.cluster.dialect().is_none() {
+            return self.resolve_without_dialect(scope, term);
+        }
+        let operand = self.operand(scope, term)?;
+        super::clock::check_settled(&operand).at(term.position)?;
+        Ok(operand.expr)
+    }
+
+    /// Binds a literal, a cast or a call with the engine's own code.
+    pub(super) fn apply_own(
+        &mut self,
+        scope: &Scope,
+        term: &Term,
+        mut args: Vec<Expr>,
+    ) -> Result<Expr, String> {
+        let name = match &term.kind {
+            TermKind::Literal(literal) => return Ok((**literal).clone()),
+            TermKind::Cast(to, or_null) => return self.cast(args.remove(0), to, *or_null),
+            _ => term.function(),
+        };
+        // `ILIKE` is parsed as calls of `LOWER` without a place of their own. It sees the blanks of a
+        // `char(n)`.
+        if name == "LOWER" && term.args.iter().any(|it| it.position == term.position) {
+            args[0] = source_types::shown(args[0].clone())?;
+        }
+        if let ([a, b], true) = (&args[..], super::dialect::COMPARISONS.contains(&name))
+            && let Some(at) = [b, a]
+                .iter()
+                .position(|it| SourceType::of(&it.data_type).is_some())
+            && args[at].data_type == DataType::String
+            && matches!(term.args[at].kind, TermKind::Cast(..))
+        {
+            args[at] = source_types::as_plain_text(args[at].clone())?;
+        }
+        match self.flink_function(term, Usage::Scalar) {
+            Some(function) => self.call_flink_function(&function, Usage::Scalar, scope.node, args),
+            None if name == OTHER_CAST => Err(format!(
+                "type {} is not supported",
+                term.text_at(1).to_uppercase()
+            )),
+            None if name == VERBATIM => Err("the literal is malformed or out of range".to_owned()),
+            None => self.call(name, args),
+        }
+    }
+
+    /// Resolves a term whose outermost operation the dialect does not compute.
+    pub(super) fn resolve_without_dialect(
+        &mut self,
+        scope: &mut Scope,
+        term: &Term,
+    ) -> Result<Expr> {
         let Term {
             kind,
             args,
@@ -339,41 +392,19 @@ impl Planner<'_> {
             ) {
                 (Some(window), _) => return self.over(scope, term, window),
                 (_, Some(computed)) => Ok(computed.clone()),
-                _ if super::group::reducer(term).is_some()
-                    || self.user_aggregate(term)?.is_some() =>
-                {
+                _ if self.is_aggregate(term) || self.user_aggregate(term)?.is_some() => {
                     Err(format!("the aggregate {} is not allowed here", call.name))
                 }
-                _ if call.distinct || call.filter.is_some() => Err(format!(
-                    "{} is not a supported aggregate function",
-                    call.name
-                )),
+                _ if call.distinct || call.filter.is_some() || !call.order.is_empty() => Err(
+                    format!("{} is not a supported aggregate function", call.name),
+                ),
                 _ if call.name == "TYPEOF" => self.type_of(scope, args)?,
                 _ => {
-                    // `ILIKE` is parsed as calls of `LOWER` without a place of their own. It sees the
-                    // blanks of a `char(n)`.
-                    let is_ilike =
-                        call.name == "LOWER" && args.iter().any(|it| it.position == *position);
-                    let args = args.iter().map(|arg| match self.resolve(scope, arg)? {
-                        arg if is_ilike => source_types::shown(arg).at(*position),
-                        arg => Ok(arg),
-                    });
-                    let mut args = args.collect::<Result<Vec<_>>>()?;
-                    if let ([a, b], "=" | "<>" | "<" | "<=" | ">" | ">=") = (&args[..], &*call.name)
-                        && let Some(at) = [b, a]
-                            .iter()
-                            .position(|it| source_types::of(&it.data_type).is_some())
-                        && args[at].data_type == DataType::String
-                        && matches!(term.args[at].kind, TermKind::Cast(..))
-                    {
-                        args[at] = source_types::as_plain_text(args[at].clone()).at(*position)?;
-                    }
-                    match self.flink_function(term, Usage::Scalar) {
-                        Some(function) => {
-                            self.call_flink_function(&function, Usage::Scalar, scope.node, args)
-                        }
-                        None => self.call(&call.name, args),
-                    }
+                    let args = args
+                        .iter()
+                        .map(|arg| self.resolve(scope, arg))
+                        .collect::<Result<_>>()?;
+                    self.apply_own(scope, term, args)
                 }
             },
         }

@@ -14,7 +14,7 @@ use crate::{
 };
 
 const ZONE_SETTING: &str = "table.local-time-zone";
-const IDLE_TIMEOUT: &str = "scan.watermark.idle-timeout";
+pub(super) const IDLE_TIMEOUT: &str = "scan.watermark.idle-timeout";
 const BOUNDED_MODE: &str = "scan.bounded.mode";
 
 /// What the expressions of a statement mean.
@@ -49,13 +49,25 @@ pub(crate) struct Cluster {
     /// Whether one of them asks for records that have yet to arrive.
     pub(super) follows: bool,
     /// Whether the statement reads any table of the cluster.
-    is_read: bool,
+    pub(super) is_read: bool,
+    /// The statements of the views that the catalog has given.
+    pub(super) views: std::collections::BTreeMap<super::namespace::Path, String>,
+    /// How many of them are being planned.
+    pub(super) view_depth: usize,
+    /// Whether the statement [retracts its errors](Planner::retracts_errors).
+    pub(super) retracts_errors: bool,
+    /// Whether any statement or view so far has had the name of a metadata column.
+    pub(super) names_metadata: bool,
+    /// Whether the cluster's tables have those columns.
+    pub(super) has_record_columns: bool,
     /// Whether the statement names a field without its ROW, as `amount` for `payload.amount`.
     pub(super) has_bare_field: bool,
     /// Whether a topic of Debezium or Kafka Connect stands for its table in [`TYPED_SCHEMA`].
     prefers_typed: bool,
     /// See [`Catalog::has_exact_rules`].
     has_exact_rules: bool,
+    /// The current statement with its names in lower case.
+    folded: Option<Arc<Statement>>,
     /// The sinks of the statements that were [exact](Self::is_exact).
     pub(super) exact_sinks: Vec<usize>,
     /// The columns of the latest result that have a source type.
@@ -63,9 +75,23 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
+    pub(super) fn note_metadata(&mut self, parser: &Parser) {
+        self.names_metadata |= parser.has_name(|it| crate::catalog::METADATA_COLUMNS.contains(&it));
+    }
+
     /// Whether the statement has PostgreSQL's semantics without the exceptions of release 0.5.0.
     pub(super) fn is_exact(&self) -> bool {
         self.has_exact_rules && self.rules != Rules::Flink
+    }
+
+    /// Returns the dialect of queries, if the statement may use it.
+    pub(super) fn dialect(&self) -> Option<&'static dyn flow_model::dialect::Dialect> {
+        self.catalog.as_ref().filter(|_| self.is_exact())?.dialect()
+    }
+
+    /// Whether the statement is a job without event time, all of which a query could compute.
+    pub(super) fn is_timeless_job(&self) -> bool {
+        self.keeps_decimals() && self.rules == Rules::Query
     }
 
     /// Whether quotients and averages are decimals. A shell returns doubles, as for any query.
@@ -74,10 +100,15 @@ impl Cluster {
     }
 
     /// What a view's plan depends on, of the statement that reads it.
-    pub(super) fn mode(&self) -> (Rules, [bool; 3]) {
+    pub(super) fn mode(&self) -> (Rules, [bool; 4]) {
         (
             self.rules,
-            [self.is_finite, self.divides, self.prefers_typed],
+            [
+                self.is_finite,
+                self.divides,
+                self.prefers_typed,
+                self.has_record_columns,
+            ],
         )
     }
 }
@@ -97,9 +128,27 @@ fn may_wrap_rows(table: &TableDefinition) -> bool {
 }
 
 impl Planner<'_> {
-    /// Plans a statement. One that does not fit the columns of its topics' records is planned for the
-    /// rows inside them.
-    pub(crate) fn execute(&mut self, statement: Statement, position: Position) -> Result {
+    /// Plans a statement as it is written, or else with its names in lower case, as a query is.
+    pub(super) fn execute_in_any_case(
+        &mut self,
+        statement: Statement,
+        position: Position,
+    ) -> Result {
+        let second = self.cluster.folded.take().map(|it| (self.clone(), it));
+        let planned = self.execute_as_written(statement, position);
+        let (Err(_), Some((mut planner, folded))) = (&planned, second) else {
+            return planned;
+        };
+        match planner.execute_as_written(Arc::unwrap_or_clone(folded), position) {
+            Ok(()) => *self = planner,
+            Err(_) => return planned,
+        }
+        Ok(())
+    }
+
+    /// A statement that does not fit the columns of its topics' records is planned for the rows inside
+    /// them.
+    fn execute_as_written(&mut self, statement: Statement, position: Position) -> Result {
         if !std::mem::take(&mut self.cluster.is_read) {
             return self.execute_once(statement, position);
         }
@@ -136,10 +185,12 @@ impl Planner<'_> {
     /// Parses a statement, and sets the rules for it.
     pub(crate) fn parse(&mut self, parser: &mut Parser) -> Result<Statement> {
         (self.cluster.rules, self.cluster.is_finite) = (Rules::Flink, false);
+        self.cluster.folded = None;
         if self.cluster.catalog.is_none() {
             return parser.statement();
         }
 
+        self.cluster.note_metadata(parser);
         let mut lenient = parser.lenient();
         let parsed = lenient.statement();
         let tables = lenient.tables.iter();
@@ -184,10 +235,38 @@ impl Planner<'_> {
             true => Rules::Stream,
             false => rules,
         };
+        let mut folded = parser.folded();
+        let second = folded.statement().ok().filter(|_| self.cluster.is_exact());
+        let is_of_cluster = folded
+            .tables
+            .iter()
+            .all(|it| self.rules_of(&it.0) <= self.cluster.rules);
+        self.cluster.folded = second.filter(|_| is_of_cluster).map(Arc::new);
         if self.chosen_zone().is_none() {
             (self.default_zone, self.plan.settings.zone) = (Zone::UTC, Zone::UTC);
         }
         Ok(statement)
+    }
+
+    /// A job of release 0.5.0 takes `char(n)` for text. Its readers still have to ignore the blanks,
+    /// so the columns of its result get that type where today's rules would give it.
+    pub(super) fn find_padded_results(&mut self, query: &crate::ast::Query, star: super::Star) {
+        let has_types = self
+            .cluster
+            .imported
+            .values()
+            .any(|it| !it.source_types.is_empty());
+        if self.cluster.has_exact_rules || self.cluster.rules == Rules::Flink || !has_types {
+            return;
+        }
+        let mut exact = self.clone();
+        exact.cluster.has_exact_rules = true;
+        if exact.result(query, star).is_ok() {
+            self.cluster.result_types = exact.cluster.result_types;
+            self.cluster
+                .result_types
+                .retain(|it| matches!(it.1, SourceType::Padded(_)));
+        }
     }
 
     /// The time zone, if the script has set one.
@@ -253,10 +332,20 @@ impl Planner<'_> {
     /// Makes a table of the cluster known, unless the script has one of this name.
     pub(super) fn import(&mut self, name: &Name, access: Access) -> Result {
         let path = self.namespaces.path(name);
-        if access == Access::Read && self.cluster.imported.contains_key(&path) {
+        if access == Access::Read
+            && (self.cluster.imported.contains_key(&path) || self.cluster.views.contains_key(&path))
+        {
             return Ok(());
         }
         if let Some(text) = self.undeclared(name, access)? {
+            if parse::statements(&text)
+                .iter()
+                .flatten()
+                .any(|it| it.is("CREATE VIEW"))
+            {
+                self.cluster.views.insert(path, text);
+                return Ok(());
+            }
             let invalid = |error: SqlError| SqlError {
                 position: name.position,
                 message: format!("the definition of `{path}` is invalid: {error}"),
@@ -283,8 +372,15 @@ impl Planner<'_> {
     /// As [`Self::lookup`], and also a table that was [imported](Self::import).
     pub(super) fn find(&self, name: &Name) -> Result<Entry> {
         self.lookup(name).or_else(|missing| {
+            if self.cluster.views.contains_key(&self.namespaces.path(name)) {
+                return fail(
+                    name.position,
+                    format!("`{}` is a view, not a table", name.text),
+                );
+            }
             let imported = self.cluster.imported.get(&self.namespaces.path(name));
             let mut definition = imported.ok_or(missing)?.clone();
+            self.add_record_columns(&mut definition)?;
             // A query sees every record, so none may be late.
             if self.cluster.rules == Rules::Query {
                 definition.watermark = None;
@@ -308,11 +404,12 @@ impl Planner<'_> {
     /// Each statement of a shell sees the cluster as it is then.
     pub(crate) fn forget_imports(&mut self) {
         self.cluster.imported.clear();
+        self.cluster.views.clear();
     }
 }
 
 /// Errors about the table point at `position`, where the script uses it.
-fn definition_of(text: &str, position: Position) -> Result<Box<TableDefinition>> {
+pub(super) fn definition_of(text: &str, position: Position) -> Result<Box<TableDefinition>> {
     let statement = parse::statements(text)?
         .pop()
         .unwrap_or_default()

@@ -1,7 +1,7 @@
 //! `FROM`.
 
 use flow_expr::Expr;
-use flow_model::DataType;
+use flow_model::{DataType, SourceType};
 use flow_plan::{JoinKind, Operator};
 
 use super::Planner;
@@ -55,9 +55,24 @@ impl Planner<'_> {
         Ok(scope)
     }
 
+    fn is_series(&self, table: &TableRef) -> bool {
+        matches!(table, TableRef::Function(term) if super::dialect::returns_rows(term) && self.function_kind(term).is_some())
+    }
+
     fn input(&mut self, scope: &mut Scope, left: Option<usize>, item: &Joined) -> Result<Input> {
-        let offset = left.map_or(0, |left| self.width(left));
+        let mut offset = left.map_or(0, |left| self.width(left));
         let (node, mut columns) = match (&item.table, left) {
+            // A series that reads no column is a table, which any join can take.
+            (TableRef::Function(term), Some(_))
+                if self.is_series(&item.table)
+                    && let Ok(array) = self.elements(&mut Scope::default(), term) =>
+            {
+                let single = self.single_row(vec![array]);
+                let node = self
+                    .unnest(single, self.column(single, 0), false, false)
+                    .at(term.position)?;
+                (node, bindings(None, self.identity(node).split_off(1)))
+            }
             (TableRef::Unnest(term, _) | TableRef::Function(term), _) => {
                 let left = left.unwrap_or_else(|| self.single_row(Vec::new()));
                 let node = if let TableRef::Unnest(_, ordinality) = item.table {
@@ -67,6 +82,14 @@ impl Planner<'_> {
                         .and_then(|it| {
                             self.unnest(left, it, item.kind == JoinKind::Left, ordinality)
                         })
+                        .at(term.position)?
+                } else if self.is_series(&item.table) {
+                    // The bounds may be subqueries.
+                    scope.node = Some(left);
+                    let array = self.elements(scope, term)?;
+                    let left = scope.node.take().unwrap_or(left);
+                    offset = self.width(left);
+                    self.unnest(left, array, item.kind == JoinKind::Left, false)
                         .at(term.position)?
                 } else {
                     self.table_function(scope, left, term, item)?
@@ -153,6 +176,12 @@ impl Planner<'_> {
             ([], [only], Some(alias), TableRef::Unnest(..)) if only.name == "f0" => {
                 only.name.clone_from(&alias.text)
             }
+            ([], [only], alias, table) if self.is_series(table) => {
+                only.name = alias
+                    .as_ref()
+                    .map_or("generate_series", |it| &it.text)
+                    .to_owned();
+            }
             ([], ..) => {}
             (names, columns, ..) if names.len() != columns.len() => {
                 return fail(
@@ -188,6 +217,12 @@ impl Planner<'_> {
                 })
             })
             .transpose()?;
+        if item.is_natural && self.cluster.has_record_columns {
+            return fail(
+                item.position,
+                "NATURAL is not supported together with the metadata columns of a table; use ON",
+            );
+        }
         let using = if item.is_natural {
             common_names(scope, &own, item)
         } else {
@@ -280,7 +315,7 @@ impl Planner<'_> {
     ) -> Result<usize, String> {
         let elements = match &collection.data_type {
             DataType::Array(element) | DataType::Multiset(element) => match &**element {
-                DataType::Row(fields) => fields
+                DataType::Row(fields) if SourceType::of(element).is_none() => fields
                     .iter()
                     .map(|field| plain(&field.name, field.data_type.clone()))
                     .collect(),
@@ -296,7 +331,10 @@ impl Planner<'_> {
                 ));
             }
         };
-        let mut node = self.after(input, Operator::Unnest(collection, outer));
+        let mut node = self.after(
+            input,
+            Operator::Unnest(flow_expr::source_types::shown(collection)?, outer),
+        );
         node.columns.extend(
             elements
                 .into_iter()

@@ -95,6 +95,9 @@ impl Planner<'_> {
 
     /// Equal nodes are shared.
     pub(super) fn add(&mut self, node: Node) -> usize {
+        if let Some(timed) = self.add_timed(&node) {
+            return timed;
+        }
         self.plan
             .nodes
             .iter()

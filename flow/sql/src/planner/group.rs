@@ -1,7 +1,7 @@
 //! `GROUP BY` and `DISTINCT`.
 
-use flow_expr::{Expr, source_types};
-use flow_model::DataType;
+use flow_expr::Expr;
+use flow_model::{DataType, SourceType};
 use flow_plan::{AGGREGATES, Aggregate, Clock, Keyed, Operator, Position, Reducer, Role};
 
 use super::Planner;
@@ -65,7 +65,8 @@ impl Planner<'_> {
     fn collect<'t>(&self, term: &'t Term, found: &mut Vec<&'t Term>) -> Result {
         if let TermKind::Call(call) = &term.kind {
             match &call.over {
-                None if reducer(term).is_some_and(|reducer| !reducer.needs_over())
+                None if (self.is_aggregate(term)
+                    && !reducer(term).is_some_and(Reducer::needs_over))
                     || GROUPINGS.contains(&term.function())
                     || window_bound(term).is_some()
                     || self.user_aggregate(term)?.is_some() =>
@@ -73,17 +74,25 @@ impl Planner<'_> {
                     found.push(term);
                     return Ok(());
                 }
-                Some(Window::Inline {
-                    partition, order, ..
-                }) => partition
-                    .iter()
-                    .chain(order.iter().map(|order| &order.term))
-                    .try_for_each(|term| self.collect(term, found))?,
+                Some(window) => self.collect_in(window, found)?,
                 _ => {}
             }
         }
         let mut args = term.args.iter();
         args.try_for_each(|arg| self.collect(arg, found))
+    }
+
+    fn collect_in<'t>(&self, window: &'t Window, found: &mut Vec<&'t Term>) -> Result {
+        let Window::Inline {
+            partition, order, ..
+        } = window
+        else {
+            return Ok(());
+        };
+        partition
+            .iter()
+            .chain(order.iter().map(|it| &it.term))
+            .try_for_each(|term| self.collect(term, found))
     }
 
     /// If the query aggregates, makes the groups the scope's rows.
@@ -101,8 +110,12 @@ impl Planner<'_> {
             .map(|(term, _)| term)
             .chain(&select.having)
             .chain(&select.qualify)
+            .chain(&select.distinct_on)
             .chain(order.iter().map(|order| &order.term));
         outputs.try_for_each(|term| self.collect(term, &mut terms))?;
+        for (_, window) in select.windows.iter().filter(|_| self.cluster.is_exact()) {
+            self.collect_in(window, &mut terms)?;
+        }
         if terms.is_empty() && select.group.is_none() && select.having.is_none() {
             return Ok(());
         }
@@ -186,16 +199,17 @@ impl Planner<'_> {
                     .at(term.position)?
                 }
                 None => {
-                    let call = self.aggregate_call(scope, term, input, &mut items)?;
-                    let index = calls
-                        .iter()
-                        .position(|other| *other == call)
-                        .unwrap_or_else(|| {
-                            calls.push(call);
-                            calls.len() - 1
-                        });
-                    self.aggregate_result(&calls[index], key_count + index)
-                        .at(term.position)?
+                    let (own, result) = self.aggregate_calls(scope, term, input, &mut items)?;
+                    let places = Vec::from_iter(own.into_iter().map(|call| {
+                        calls
+                            .iter()
+                            .position(|other| *other == call)
+                            .unwrap_or_else(|| {
+                                calls.push(call);
+                                calls.len() - 1
+                            })
+                    }));
+                    renumber(&result, |at| key_count + places[at])
                 }
             });
         }
@@ -315,6 +329,16 @@ impl Planner<'_> {
         input: usize,
         items: &mut Vec<Named>,
     ) -> Result<Aggregate> {
+        let commutes = matches!(
+            reducer(term),
+            Some(Reducer::Count | Reducer::Sum | Reducer::Avg | Reducer::Min | Reducer::Max)
+        );
+        if matches!(&term.kind, TermKind::Call(call) if !call.order.is_empty() && !commutes) {
+            return fail(
+                term.position,
+                format!("{} cannot take its rows in an order here", term.function()),
+            );
+        }
         if let (TermKind::Call(call), Some(function)) = (&term.kind, self.user_aggregate(term)?) {
             let args = self.bind_all(scope, &term.args)?;
             let plain = self.call_user_aggregate(&function, args, input, items);
@@ -393,7 +417,7 @@ impl Planner<'_> {
         })
     }
 
-    fn bind_filter(&mut self, scope: &mut Scope, call: &Call) -> Result<Option<Expr>> {
+    pub(super) fn bind_filter(&mut self, scope: &mut Scope, call: &Call) -> Result<Option<Expr>> {
         let conditions = (call.filter.as_ref()).map(|filter| self.bind_condition(scope, filter));
         Ok(conditions.transpose()?.and_then(all_of))
     }
@@ -415,7 +439,7 @@ impl Planner<'_> {
                 .key(original.1.clone(), false)
                 .expect("all types have equality");
             let data_type = original.1.data_type.clone();
-            if items[at].1 != original.1 && source_types::of(&data_type).is_some() {
+            if items[at].1 != original.1 && SourceType::within(&data_type).is_some() {
                 let arguments = calls.iter_mut().flat_map(|call| &mut call.arguments);
                 arguments.filter(|it| **it == at).for_each(|it| *it = moved);
                 calls.push(Aggregate::new(Reducer::Min, vec![moved], data_type));
@@ -439,7 +463,7 @@ impl Planner<'_> {
         self.project(groups, items)
     }
 
-    fn aggregate_by_encoding(
+    pub(super) fn aggregate_by_encoding(
         &mut self,
         input: usize,
         key_count: usize,

@@ -1,6 +1,6 @@
 //! Chooses between regular, interval, window and temporal joins.
 
-use flow_expr::{Expr, ExprKind};
+use flow_expr::{Expr, ExprKind, clock};
 use flow_model::DataType;
 use flow_plan::{Clock, Join, JoinKind, Keyed, Node, Retry, Role, Time};
 
@@ -23,7 +23,7 @@ fn side_of(expr: &Expr, left_width: usize) -> Option<usize> {
 /// The operands of an equality between the inputs, each over its own input and with equal
 /// encodings.
 pub(super) fn key_pair(condition: &Expr, left_width: usize) -> Option<[Expr; 2]> {
-    let ("=", [a, b]) = parts(condition) else {
+    let (("=", [a, b]), false) = (parts(condition), clock::is_read(condition)) else {
         return None;
     };
     let (left, right) = match (side_of(a, left_width)?, side_of(b, left_width)?) {
@@ -166,6 +166,17 @@ impl Planner<'_> {
         let kind = request.kind;
         for side in (0..2).filter(|side| !kind.keeps(*side)) {
             self.filter_side(&mut request.inputs, side, &mut request.conditions);
+        }
+        if kind == JoinKind::Inner
+            && let Some(timed) = all_of(
+                request
+                    .conditions
+                    .extract_if(.., |it| clock::is_read(it))
+                    .collect(),
+            )
+        {
+            let node = self.join(request);
+            return self.add(self.after(node, flow_plan::Operator::Filter(timed)));
         }
         if self.cluster.is_exact()
             && self.cluster.rules == super::Rules::Query

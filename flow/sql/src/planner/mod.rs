@@ -1,12 +1,16 @@
 //! Resolves names and builds operators, statement by statement. A relation is the index of its
 //! node.
 
+mod aggregates;
 mod alter;
 mod bind;
 mod catalog;
+mod clock;
 mod cluster;
 mod constraints;
+mod dialect;
 mod flink_functions;
+mod frames;
 mod from;
 mod functions;
 mod graph;
@@ -22,6 +26,7 @@ mod new_rows;
 mod new_table;
 mod over;
 mod pattern;
+mod record_columns;
 mod result_table;
 mod rewrite;
 mod scan;
@@ -30,7 +35,9 @@ mod set_operations;
 mod settings;
 mod shards;
 mod size;
+mod spelling;
 mod standard;
+mod stored_views;
 mod subquery;
 mod ttl;
 mod type_of;
@@ -46,6 +53,8 @@ use flow_plan::{Operator, Plan, Position, Windows};
 use crate::ast::{Name, Object, Statement};
 use crate::{Access, At, Connectors, KEY_COLUMN, Result, fail};
 pub(crate) use cluster::Rules;
+pub use new_rows::value_of_text;
+pub use new_table::check_column;
 use result_table::Star;
 
 /// The catalog, the settings and the plan that a script's statements build up.
@@ -118,7 +127,8 @@ impl<'a> Planner<'a> {
     fn execute_once(&mut self, statement: Statement, position: Position) -> Result {
         self.with.clear();
         self.names_columns = self.cluster.rules != Rules::Flink;
-        self.cluster.divides &= !self.retracts_errors(&statement);
+        self.cluster.retracts_errors = self.retracts_errors(&statement);
+        self.cluster.divides &= !self.cluster.retracts_errors;
         match statement {
             Statement::Create {
                 name,

@@ -9,8 +9,8 @@ use flow_plan::{
 use super::Planner;
 use super::bind::Scope;
 use super::graph::{forget_time, plain};
-use super::rewrite::{as_column, as_int, difference_bounds, parts};
-use crate::ast::{Order, Term, Window};
+use super::rewrite::{as_column, as_int, difference_bounds, parts, renumber};
+use crate::ast::{Name, Order, Term, Window};
 use crate::{At, Result, fail};
 
 pub(super) fn sort_keys(order: &[Order], columns: &[usize]) -> Vec<SortKey> {
@@ -43,22 +43,46 @@ fn upper_bound(condition: &Expr) -> Option<(usize, usize, bool)> {
     ))
 }
 
+/// Returns a window with the clauses of the one that it names.
+pub(super) fn defined(window: &Window, known: &[(Name, Window)]) -> Option<Window> {
+    let find = |name: &Name| {
+        let at = known.iter().position(|it| it.0.text == name.text)?;
+        defined(&known[at].1, &known[..at])
+    };
+    let mut window = window.clone();
+    match &mut window {
+        Window::Named(name) => return find(name),
+        Window::Inline {
+            partition,
+            order,
+            base,
+            ..
+        } => {
+            if let Some(base) = base.take()
+                && let Window::Inline {
+                    partition: keys,
+                    order: sorted,
+                    ..
+                } = find(&base)?
+            {
+                partition.extend(keys);
+                order.extend(sorted);
+            }
+        }
+    }
+    Some(window)
+}
+
 impl Planner<'_> {
     /// Appends the call's result to the scope's rows.
     pub(super) fn over(&mut self, scope: &mut Scope, term: &Term, window: &Window) -> Result<Expr> {
-        let window = match window {
-            Window::Named(name) => scope
-                .windows
-                .iter()
-                .find(|(other, _)| other.text == name.text)
-                .map(|(_, window)| window),
-            Window::Inline { .. } => Some(window),
-        };
         let Some(Window::Inline {
             partition,
             order,
             frame,
-        }) = window.cloned()
+            bounds,
+            ..
+        }) = defined(window, &scope.windows)
         else {
             return fail(term.position, "the window is not defined");
         };
@@ -67,6 +91,26 @@ impl Planner<'_> {
                 term.position,
                 "OVER is not supported in a correlated subquery",
             );
+        }
+        if let Some(result) = self.derived_rank(scope, term, (&partition, &order))? {
+            return Ok(result);
+        }
+        let is_row_number = term.function() == "ROW_NUMBER";
+        let ignores_frame =
+            is_row_number || super::group::reducer(term).is_some_and(Reducer::needs_over);
+        let is_timeless =
+            self.cluster.dialect().is_some() && self.cluster.rules == super::Rules::Query;
+        match (bounds.filter(|_| !ignores_frame), frame) {
+            (Some(bounds), None | Some(Frame::Range(Some(_)))) if is_timeless => {
+                return self.over_frame(scope, term, (&partition, &order), &bounds);
+            }
+            (Some(_), None) => {
+                return fail(
+                    term.position,
+                    "a frame of this statement must end at CURRENT ROW, or be unbounded on both sides",
+                );
+            }
+            _ => {}
         }
         let input = scope.rows(term.position)?;
         scope.node = None;
@@ -91,30 +135,35 @@ impl Planner<'_> {
             self.check_order_of(&items[key.column].1.data_type)
                 .at(term.position)?;
         }
-        let is_row_number = term.function() == "ROW_NUMBER";
-        let mut call = if is_row_number {
-            Aggregate::new(Reducer::Count, Vec::new(), DataType::BigInt)
+        let (calls, result) = if is_row_number {
+            (
+                vec![Aggregate::new(Reducer::Count, Vec::new(), DataType::BigInt)],
+                Expr::column(0, DataType::BigInt),
+            )
         } else {
-            self.aggregate_call(scope, term, input, &mut items)?
+            self.aggregate_calls(scope, term, input, &mut items)?
         };
-        if matches!(call.reducer, Reducer::Rank | Reducer::DenseRank) {
-            call.arguments = order.iter().map(|key| key.column).collect();
-        }
-        let frame = if is_row_number || call.reducer.needs_over() {
+        let frame = if ignores_frame {
             Frame::Rows(None)
         } else {
             frame.unwrap_or(Frame::Range(None))
         };
+
         let input = self.project(input, items);
-        let node = self
-            .running(input, keys.clone(), &order, frame, call.clone())
-            .at(term.position)?;
+        let mut node = input;
+        for mut call in calls {
+            if matches!(call.reducer, Reducer::Rank | Reducer::DenseRank) {
+                call.arguments = order.iter().map(|key| key.column).collect();
+            }
+            node = self
+                .running(node, keys.clone(), &order, frame, call)
+                .at(term.position)?;
+        }
         if is_row_number {
             self.row_numbers.insert(node, (input, keys, order));
         }
         scope.node = Some(node);
-        self.aggregate_result(&call, self.width(node) - 1)
-            .at(term.position)
+        Ok(renumber(&result, |at| self.width(input) + at))
     }
 
     fn running(

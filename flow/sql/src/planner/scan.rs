@@ -16,6 +16,11 @@ impl Planner<'_> {
     /// A `versioned` table is the right side of a temporal join, which takes upserts as they are.
     pub(super) fn scan(&mut self, name: &Name, hints: &Options, versioned: bool) -> Result<usize> {
         self.import(name, Access::Read)?;
+        if hints.iter().next().is_none()
+            && let Some(planned) = self.stored_view(name)
+        {
+            return planned;
+        }
         match (self.find(name)?, hints.iter().next()) {
             (Entry::View(view), None) => return self.rows_of_view(name, *view),
             (Entry::Rows(node), None) => return Ok(node),
@@ -135,8 +140,8 @@ impl Planner<'_> {
         }
         for (name, expr) in items.iter_mut().filter(|_| self.cluster.is_exact()) {
             let source = definition.source_types.iter().find(|it| it.0 == *name);
-            if let (Some((_, source)), DataType::String) = (source, &expr.data_type) {
-                expr.data_type = flow_expr::source_types::data_type(source);
+            if let Some((_, source)) = source {
+                expr.data_type = source.tagged(&expr.data_type);
             }
         }
         let mut computed = self.projection(node, items);

@@ -5,12 +5,12 @@ use flow_model::DataType;
 use flow_plan::{Clock, Keyed, Node, Operator, Position, Role, SortKey, Time};
 
 use super::Planner;
-use super::bind::{Scope, bindings};
+use super::bind::{Binding, Scope, UNGROUPED, bindings};
 use super::cluster::Rules;
 use super::graph::{Named, leaf};
 use super::over::sort_keys;
 use super::result_table::Star;
-use super::rewrite::{truth, unify};
+use super::rewrite::{renumber, truth, unify};
 use super::standard::{column_name, with_named_groups};
 use super::subquery::{Subquery, correlation_columns};
 use crate::ast::{Body, Order, Query, Select, TableRef, Term, TermKind};
@@ -51,6 +51,11 @@ fn result_column(items: &[Named], term: &Term) -> Option<usize> {
     }
 }
 
+fn has_window(term: &Term) -> bool {
+    matches!(&term.kind, TermKind::Call(call) if call.over.is_some())
+        || term.args.iter().any(has_window)
+}
+
 impl Planner<'_> {
     pub(super) fn query(&mut self, query: &Query) -> Result<usize> {
         let Subquery { node, width, .. } = self.subquery(query, None)?;
@@ -61,7 +66,10 @@ impl Planner<'_> {
     pub(super) fn result(&mut self, query: &Query, star: Star) -> Result<usize> {
         self.star = star;
         let node = self.query(query)?;
-        self.with_result_types(node).at(query.position)
+        self.check_clock(node).at(query.position)?;
+        let node = self.with_result_types(node).at(query.position)?;
+        self.find_padded_results(query, star);
+        Ok(node)
     }
 
     /// A query whose `WHERE` may read the columns of `outer`.
@@ -81,7 +89,11 @@ impl Planner<'_> {
         };
         let empty_result = self.empty_result(&scope, &items, query.position)?;
         let (width, mut columns) = (items.len(), Vec::new());
-        for Order { term, .. } in &query.order {
+        let distinct_on = match &query.body {
+            Body::Select(select) => &select.distinct_on[..],
+            _ => &[],
+        };
+        for term in query.order.iter().map(|it| &it.term).chain(distinct_on) {
             columns.push(match result_column(&items[..width], term) {
                 Some(column) => column,
                 None => {
@@ -92,7 +104,15 @@ impl Planner<'_> {
         }
         self.with.truncate(views);
         let rows = scope.rows(query.position)?;
-        if query.limit.is_some() || self.plan.settings.batch || self.cluster.is_finite {
+        let mut distinct_keys = columns.split_off(query.order.len());
+        for column in &mut distinct_keys {
+            let key = self
+                .key(items[*column].1.clone(), false)
+                .at(query.position)?;
+            *column = self.place(rows, &mut items, key);
+        }
+        let is_ranked = query.limit.is_some() || !distinct_on.is_empty();
+        if is_ranked || self.plan.settings.batch || self.cluster.is_finite {
             for column in &mut columns {
                 let key = self
                     .key(items[*column].1.clone(), true)
@@ -104,13 +124,20 @@ impl Planner<'_> {
         }
         let correlation = self.expose(&scope, rows, &mut items);
         let (mut node, order) = (self.project(rows, items), sort_keys(&query.order, &columns));
+        for column in columns
+            .iter()
+            .filter(|_| is_ranked && query.limit != Some(0))
+        {
+            self.check_order_of(&self.column(node, *column).data_type)
+                .at(query.position)?;
+        }
+        if !distinct_on.is_empty() {
+            distinct_keys.extend(correlation_columns(&correlation, query.position)?);
+            node = self.rank(node, distinct_keys, order.clone(), 1);
+        }
         match query.limit {
             Some(0) => node = self.filter(node, vec![truth(false)]),
             Some(limit) => {
-                for column in &columns {
-                    self.check_order_of(&self.column(node, *column).data_type)
-                        .at(query.position)?;
-                }
                 let keys = correlation_columns(&correlation, query.position)?;
                 node = self.rank(node, keys, order.clone(), query.offset + limit);
                 if query.offset > 0 {
@@ -182,6 +209,17 @@ impl Planner<'_> {
         outer: Option<Scope>,
     ) -> Result<(Scope, Vec<Named>)> {
         let node = match body {
+            Body::Select(select) if !select.distinct_on.is_empty() => {
+                let (with, order) = (Vec::new(), Vec::new());
+                self.query(&Query {
+                    with,
+                    body: body.clone(),
+                    order,
+                    limit: None,
+                    offset: 0,
+                    position,
+                })?
+            }
             Body::Select(select) if !select.distinct => {
                 return self.select(select, Star::Everything, order, position, outer);
             }
@@ -192,6 +230,7 @@ impl Planner<'_> {
                     return Ok((scope, items));
                 }
                 let (rows, width) = (scope.rows(position)?, items.len());
+                let own = self.distinct_scope(&scope, &items);
                 let correlation = self.expose(&scope, rows, &mut items);
                 correlation_columns(&correlation, position)?;
                 let node = self.project(rows, items);
@@ -199,7 +238,8 @@ impl Planner<'_> {
                 return Ok((
                     Scope {
                         correlation,
-                        ..self.scope_of(node)
+                        node: Some(node),
+                        ..own.unwrap_or_else(|| self.scope_of(node))
                     },
                     self.identity(node)[..width].to_vec(),
                 ));
@@ -229,6 +269,33 @@ impl Planner<'_> {
             }
         };
         Ok((self.scope_of(node), self.identity(node)))
+    }
+
+    /// Returns the names for the `ORDER BY` of a `SELECT DISTINCT`, which may repeat its expressions.
+    fn distinct_scope(&self, scope: &Scope, items: &[Named]) -> Option<Scope> {
+        let ungrouped = |expr: &Expr| {
+            Some(renumber(
+                &scope.grouped(expr, Position::default()).ok()?,
+                |it| UNGROUPED + it,
+            ))
+        };
+        self.cluster.is_exact().then(|| Scope {
+            bindings: scope
+                .bindings
+                .iter()
+                .filter_map(|it| {
+                    Some(Binding {
+                        expr: ungrouped(&it.expr)?,
+                        ..it.clone()
+                    })
+                })
+                .collect(),
+            keys: items
+                .iter()
+                .map(|it| renumber(&it.1, |it| UNGROUPED + it))
+                .collect(),
+            ..Scope::default()
+        })
     }
 
     fn part(&mut self, body: &Body, position: Position) -> Result<usize> {
@@ -341,13 +408,16 @@ impl Planner<'_> {
         let resolved =
             (self.cluster.rules != Rules::Flink).then(|| with_named_groups(select, is_column));
         let select = resolved.as_ref().unwrap_or(select);
-        let omitted = self.omitted_columns(select, &scope, star);
+        let mut omitted = self.omitted_columns(select, &scope, star);
+        omitted.extend(self.hidden_columns(select, &scope));
         scope.windows.clone_from(&select.windows);
         scope.outer = outer.map(Box::new);
         self.restrict(&mut scope, select.filter.as_ref())?;
         scope.outer = None;
         self.group(&mut scope, select, order, position)?;
         self.restrict(&mut scope, select.having.as_ref())?;
+        // Windows are computed before the rows are multiplied.
+        scope.may_multiply = !select.items.iter().any(|it| has_window(&it.0));
         let mut items = Vec::new();
         for (term, alias) in &select.items {
             let name = match (alias, &term.kind) {
@@ -363,6 +433,7 @@ impl Planner<'_> {
             };
             items.push((name, self.bind(&mut scope, term)?));
         }
+        scope.may_multiply = false;
         let mut taken = std::collections::BTreeSet::new();
         for (name, _) in &mut items {
             let mut candidates =

@@ -2,7 +2,7 @@
 //! and a query give the same results. If that is not possible, it reports the cause.
 
 use flow_expr::{Expr, numeric, source_types, standard};
-use flow_model::DataType;
+use flow_model::{DataType, SourceType};
 use flow_plan::{Aggregate, Reducer};
 
 use super::Planner;
@@ -49,6 +49,7 @@ pub(super) fn column_name(term: &Term, index: usize) -> String {
     match (&term.kind, term.args.first()) {
         (TermKind::Name(name) | TermKind::Member(name), _) => name.clone(),
         (TermKind::Cast(..), Some(operand)) => column_name(operand, index),
+        (_, Some(operand)) if function == crate::ast::OTHER_CAST => column_name(operand, index),
         _ if !function.is_empty()
             && function.chars().all(|c| c.is_ascii_uppercase() || c == '_') =>
         {
@@ -86,6 +87,12 @@ impl Planner<'_> {
             true => source_types::key(expr, orders),
             false => Ok(expr),
         }
+    }
+
+    /// Returns the value by which rows are sorted, unless they would get another order than in a query.
+    pub(super) fn sort_key(&self, expr: Expr) -> Result<Expr, String> {
+        let key = self.key(expr, true)?;
+        self.check_order_of(&key.data_type).map(|()| key)
     }
 
     /// Binds a call that the statement implies, such as the comparison of `USING` or `IN`.
@@ -163,10 +170,10 @@ impl Planner<'_> {
                 return Ok(Some(result));
             }
             (R::Avg, [value]) if value.data_type.is_numeric() => convert(value, &DataType::Double)?,
-            (R::Min | R::Max, [value]) if source_types::of(&value.data_type).is_some() => {
+            (R::Min | R::Max, [value]) if SourceType::of(&value.data_type).is_some() => {
                 *value = source_types::ranked(value.clone())?;
             }
-            (R::Sum | R::Avg, [value]) if let Some(source) = source_types::of(&value.data_type) => {
+            (R::Sum | R::Avg, [value]) if let Some(source) = SourceType::of(&value.data_type) => {
                 return Err(source.refusal(name));
             }
             (R::Lag | R::Lead, [value, _, default]) => source_types::unify(vec![value, default])?,
@@ -235,9 +242,9 @@ impl Planner<'_> {
         let mut items = self.identity(input);
         self.cluster.result_types.clear();
         for (name, expr) in &mut items {
-            if let Some(source) = source_types::of(&expr.data_type) {
+            if let Some(source) = SourceType::within(&expr.data_type) {
                 self.cluster.result_types.push((name.clone(), source));
-                expr.data_type = DataType::String;
+                expr.data_type = SourceType::untagged(&expr.data_type);
             }
         }
         let changes =

@@ -333,8 +333,8 @@ fn one_statement_is_a_job_with_a_topic_and_a_schema() {
             "the results of job 'totals'",
         ),
         (
-            "SELECT * FROM orders WHERE _timestamp > now()",
-            "1:41: this query cannot be a job: NOW()",
+            "SELECT now() - _timestamp FROM orders",
+            "1:8: a view can use the current time only in a comparison",
         ),
         (
             "SELECT quantity # 1\nFROM orders",

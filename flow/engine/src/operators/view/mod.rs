@@ -13,7 +13,7 @@ pub(crate) use rows::transform;
 use super::Logic;
 
 /// The most rows that one step of an operator visits or emits.
-const STEP_ROWS: usize = 256;
+pub(super) const STEP_ROWS: usize = 256;
 
 /// Whether a node has the results of an aggregate or a rank, which change with many input rows.
 fn changes_often(plan: &Plan, index: usize) -> bool {

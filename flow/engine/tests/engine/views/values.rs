@@ -179,6 +179,55 @@ fn a_job_of_an_earlier_release_keeps_its_types_and_states() {
 }
 
 #[test]
+fn a_job_of_an_earlier_release_publishes_its_padded_columns_with_the_same_state() {
+    let [before, after] = ["", ", 'source-type.x' = 'char(6)'"].map(|options| {
+        let earlier = Cluster {
+            has_exact_rules: false,
+            options: options.to_owned(),
+            ..Cluster::new("x STRING")
+        };
+        earlier
+            .plan("SELECT x AS code, max(upper(x)) FROM t GROUP BY x")
+            .unwrap()
+    });
+    assert_eq!(before.states(), after.states());
+    assert_eq!(
+        after.source_types("v"),
+        [("code".to_owned(), "char(6)".to_owned())]
+    );
+}
+
+#[test]
+fn equal_jsonb_has_one_key() {
+    let groups: [&[&str]; 6] = [
+        &[
+            r#"{"a": 10, "b": ["é"]}"#,
+            r#" {"b":["\u00e9"],"a":1,"a":0.1e2}"#,
+        ],
+        &["0", "-0.00", "0e5"],
+        &["0.05", "5e-2", "0.0500"],
+        &["-0.05"],
+        &["0.5"],
+        &[r#""0.5""#],
+    ];
+    let key = |text: &&str| flow_model::jsonb::key(text).unwrap();
+    for (a, b) in groups.iter().flat_map(|a| groups.map(|b| (*a, b))) {
+        assert!(
+            a.iter().all(|it| (key(it) == key(&b[0])) == (a == b)),
+            "{a:?} {b:?}"
+        );
+    }
+    for bad in [
+        "",
+        "{",
+        "1e99999999999",
+        &("[".repeat(999) + &"]".repeat(999)),
+    ] {
+        assert!(flow_model::jsonb::key(bad).is_err());
+    }
+}
+
+#[test]
 fn any_source_type_and_any_interval_is_read_or_refused() {
     let parts = [
         "'",

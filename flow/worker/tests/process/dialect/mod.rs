@@ -4,6 +4,8 @@
 //! real PostgreSQL instead, from the seed `FLOW_SEED` on, and with `FLOW_QUERIES=record` it writes
 //! the sample anew.
 
+mod planning;
+
 use std::process::Command;
 
 use crate::broker::Broker;
@@ -60,6 +62,44 @@ fn a_query_that_becomes_a_job_gives_the_same_rows_or_is_refused() {
         variable("FLOW_SEED", "0"),
     ]);
     assert!(command.status().unwrap().success());
+}
+
+/// `FLOW_STATEMENTS` names a folder of other statements, of which it measures the share that runs.
+#[test]
+fn everyday_statements_agree_with_postgres_as_queries_and_as_views() {
+    let ((broker, _), workspace) = (crate::registry::start(""), Workspace::new(""));
+    let worker = workspace.flow(&format!("worker -b {}", broker.address));
+    let mut command = python("views.py");
+    command.args([
+        env!("CARGO_BIN_EXE_thalweg-flow"),
+        &broker.address,
+        &url(&worker, "postgresql"),
+    ]);
+    match std::env::var("FLOW_STATEMENTS") {
+        Ok(folder) => command.args([&folder, "measure"]),
+        Err(_) => command.arg("tests/process/dialect/everyday"),
+    };
+    assert!(command.status().unwrap().success());
+}
+
+#[test]
+fn long_chains_are_planned_and_unknown_functions_get_advice() {
+    let broker = Broker::start();
+    broker.produce("t", &[r#"{"x":30}"#, r#"{"x":5}"#]);
+    let workspace = Workspace::new("");
+    let server = workspace.flow(&format!("serve -b {}", broker.address));
+    let url = url(&server, "postgresql");
+    for (sql, expected) in planning::long_statements().iter().zip(["10\n", "30\n"]) {
+        assert_eq!(psql(&url, sql).succeeds(), expected);
+    }
+    for (sql, cause) in planning::UNKNOWN_FUNCTIONS {
+        psql(&url, sql).fails_with(cause);
+    }
+    psql(
+        &url,
+        "SELECT (SELECT u.x FROM t u WHERE u.x % 5 = t.x % 5) FROM t",
+    )
+    .fails_with("more than one row");
 }
 
 /// PostgreSQL refuses these, so it cannot be asked.

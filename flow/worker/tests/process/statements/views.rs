@@ -234,3 +234,40 @@ fn an_idle_window_says_what_it_waits_for() {
             .contains("a later record")
     });
 }
+
+#[test]
+fn a_view_of_the_last_hour_follows_the_clock_through_a_restart_and_an_edit() {
+    let cluster = Cluster::start("");
+    cluster
+        .psql("CREATE TABLE visits (id INT, made TIMESTAMPTZ)")
+        .succeeds();
+    let add = |id: i32, age: &str| {
+        let time = cluster
+            .psql(&format!("SELECT now() - interval '{age}'"))
+            .succeeds();
+        cluster
+            .psql(&format!(
+                "INSERT INTO visits VALUES ({id}, '{}')",
+                time.trim()
+            ))
+            .succeeds();
+    };
+    add(1, "10 minutes");
+    add(10, "90 minutes");
+    let query =
+        "SELECT sum(id) AS ids FROM visits WHERE made BETWEEN now() - interval '1 hour' AND now()";
+    cluster.view("recent", query);
+    cluster.has("recent", "1\n");
+
+    // One row leaves before the other enters.
+    add(100, "59 minutes 57 seconds");
+    add(1_000, "-3 seconds");
+    cluster.flow("pause recent").succeeds();
+    cluster.flow("resume recent").succeeds();
+    cluster.becomes("SELECT * FROM recent", "1001\n");
+
+    add(10_000, "119 minutes 57 seconds");
+    add(100_000, "-3 seconds");
+    cluster.view("recent", &query.replace("1 hour", "2 hours"));
+    cluster.becomes("SELECT * FROM recent", "101111\n");
+}

@@ -1,0 +1,38 @@
+//! The interface through which a job computes expressions with the engine for queries.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::{DataType, Value, Zone};
+
+/// What a function takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FunctionKind {
+    /// It takes the values of one row.
+    Scalar,
+    /// It takes the rows of a group or of a frame.
+    Aggregate,
+    /// It is called only with `OVER`.
+    Window,
+}
+
+/// Computes an expression for one row, or an aggregate for any number of them.
+pub type Evaluator = Arc<dyn Fn(&[&[Value]]) -> Result<Value, String> + Send + Sync>;
+
+/// PostgreSQL's functions, operators and casts, with their rules for types.
+pub trait Dialect: Send + Sync {
+    /// Returns the functions that a query can call, by their names in lower case.
+    fn functions(&self) -> &BTreeMap<String, FunctionKind>;
+
+    /// Compiles an expression over the columns `c0`, `c1` and so on. A function that returns rows
+    /// gives an array.
+    ///
+    /// # Errors
+    /// A query could not have the expression, or its result does not follow from the columns alone.
+    fn compile(
+        &self,
+        sql: &str,
+        columns: &[DataType],
+        zone: Zone,
+    ) -> Result<(DataType, Evaluator), String>;
+}

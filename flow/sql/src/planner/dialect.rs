@@ -1,0 +1,371 @@
+//! Gives a statement with PostgreSQL's semantics the functions, operators and casts of queries.
+//!
+//! The dialect compiles each call from its [text](super::spelling). The engine's own operators come
+//! first where they agree, because they are faster and the planner finds keys and limits in them.
+
+use flow_expr::dialect::Compiled;
+use flow_expr::{Expr, source_types};
+use flow_model::dialect::FunctionKind;
+use flow_model::{DataType, SourceType, Zone};
+
+use super::bind::Scope;
+use super::flink_functions::Usage;
+use super::{Planner, spelling};
+use crate::ast::{Term, TermKind, VERBATIM};
+use crate::parse::is_only_in_streams;
+use crate::{At, Result};
+
+pub(super) const COMPARISONS: [&str; 6] = ["=", "<>", "<", "<=", ">", ">="];
+/// They evaluate an operand only if it is needed.
+const LAZY: [&str; 7] = ["CASE", "COALESCE", "IFNULL", "NVL", "NVL2", "AND", "OR"];
+/// Their result is one of their operands.
+const CHOOSING: [&str; 7] = [
+    "CASE", "COALESCE", "IFNULL", "NULLIF", "GREATEST", "LEAST", "ARRAY",
+];
+const RETURNING_ROWS: [&str; 2] = ["UNNEST", "GENERATE_SERIES"];
+
+/// A bound expression, which the dialect may have to compute again as a part of a larger one.
+#[derive(Clone)]
+pub(super) struct Operand {
+    pub(super) expr: Expr,
+    /// Its template and its own operands.
+    form: Option<(String, Vec<Operand>)>,
+    /// Whether its type in a job may have lost digits, or the scale of each value.
+    is_lossy: bool,
+    /// Whether it rises or falls with the current time.
+    pub(super) follows_clock: bool,
+}
+
+impl From<Expr> for Operand {
+    fn from(expr: Expr) -> Self {
+        Self {
+            expr,
+            form: None,
+            is_lossy: false,
+            follows_clock: false,
+        }
+    }
+}
+
+/// Whether a type stands for numbers that each have their own scale in a query.
+fn has_variable_scale(data_type: &DataType) -> bool {
+    matches!(data_type, DataType::Decimal(38, 18..))
+}
+
+/// Returns a source type that the dialect takes for text.
+pub(super) fn hidden_type(expr: &Expr) -> Option<SourceType> {
+    SourceType::within(&expr.data_type).filter(|it| {
+        matches!(
+            it,
+            SourceType::Enum(_) | SourceType::Caseless | SourceType::Opaque
+        )
+    })
+}
+
+pub(super) fn returns_rows(term: &Term) -> bool {
+    RETURNING_ROWS.contains(&term.function())
+}
+
+impl Operand {
+    fn sql(&self, is_guarded: bool, columns: &mut Vec<Expr>) -> String {
+        match &self.form {
+            Some((template, args))
+                if is_guarded || self.is_lossy || self.expr.as_literal().is_some() =>
+            {
+                write(template, args, is_guarded, columns)
+            }
+            _ => {
+                columns.push(self.expr.clone());
+                format!("c{}", columns.len() - 1)
+            }
+        }
+    }
+}
+
+/// Fills a template, and adds the expressions that it reads to `columns`.
+pub(super) fn write(
+    template: &str,
+    args: &[Operand],
+    is_guarded: bool,
+    columns: &mut Vec<Expr>,
+) -> String {
+    let is_lazy = LAZY.iter().any(|it| {
+        template
+            .split([' ', '('])
+            .any(|word| word.eq_ignore_ascii_case(it))
+    });
+    let texts = args
+        .iter()
+        .enumerate()
+        .map(|(at, it)| it.sql(is_guarded || (is_lazy && at > 0), columns));
+    spelling::fill(template, &Vec::from_iter(texts))
+}
+
+impl Planner<'_> {
+    /// Returns the kind of the dialect's function that a term calls. Those of the script hide them.
+    pub(super) fn function_kind(&self, term: &Term) -> Option<FunctionKind> {
+        let kind = self
+            .cluster
+            .dialect()?
+            .functions()
+            .get(&term.function().to_lowercase());
+        kind.copied().filter(|_| !self.is_of_script(term))
+    }
+
+    fn is_of_script(&self, term: &Term) -> bool {
+        self.functions.contains_key(term.function())
+            || self.flink_function(term, Usage::Scalar).is_some()
+    }
+
+    pub(super) fn compile(&self, sql: String, columns: &[Expr]) -> Result<Compiled, String> {
+        let (dialect, zone) = (
+            self.cluster
+                .dialect()
+                .ok_or("this is not supported in this job")?,
+            self.plan.settings.zone,
+        );
+        let types = Vec::from_iter(columns.iter().map(|it| it.data_type.clone()));
+        let (data_type, evaluate) = dialect.compile(&sql, &types, zone)?;
+        let text = if zone == Zone::UTC {
+            sql
+        } else {
+            format!("{sql} AT {zone:?}")
+        };
+        Ok(Compiled {
+            text,
+            data_type,
+            evaluate,
+        })
+    }
+
+    /// Binds a template of the dialect.
+    pub(super) fn computed(&self, template: &str, args: &[Operand]) -> Result<Expr, String> {
+        let mut columns = Vec::new();
+        let sql = write(template, args, false, &mut columns);
+        self.compile(sql, &columns)?.scalar(columns)
+    }
+
+    /// Resolves a term of a statement that has a dialect.
+    pub(super) fn operand(&mut self, scope: &mut Scope, term: &Term) -> Result<Operand> {
+        let is_plain = match &term.kind {
+            TermKind::Call(call) => {
+                let has_clauses = call.over.is_some()
+                    || call.distinct
+                    || call.filter.is_some()
+                    || !call.order.is_empty();
+                let is_streaming =
+                    is_only_in_streams(&call.name) && self.function_kind(term).is_none();
+                let is_computed = scope
+                    .computed
+                    .contains_key(&(term.position, call.name.clone()));
+                !(has_clauses
+                    || is_streaming
+                    || is_computed
+                    || self.is_aggregate(term)
+                    || self.is_of_script(term))
+            }
+            _ => !self.plan.settings.has_legacy_casts,
+        };
+        let Some((name, args, template)) = spelling::operation(term).filter(|_| is_plain) else {
+            let expr = self.resolve_without_dialect(scope, term)?;
+            let text =
+                spelling::literal(&expr).filter(|_| matches!(term.kind, TermKind::Literal(_)));
+            return Ok(Operand {
+                form: text.map(|it| (it, Vec::new())),
+                ..expr.into()
+            });
+        };
+        if let Some(now) = self.current_time(term).at(term.position)? {
+            return Ok(Operand {
+                follows_clock: true,
+                ..now.into()
+            });
+        } else if returns_rows(term) {
+            return self.selected_elements(scope, term).map(Operand::from);
+        }
+
+        let mut args = self.operands(scope, args)?;
+        self.type_literals(name, term, &mut args)
+            .at(term.position)?;
+        let (expr, is_writable) = self
+            .operation(scope, term, (name, &template), &args)
+            .at(term.position)?;
+        let follows_clock = args.iter().any(|it| it.follows_clock);
+        if follows_clock
+            && let Some(timed) = self
+                .with_clock(name, term, &expr, &args)
+                .at(term.position)?
+        {
+            return Ok(timed.into());
+        }
+
+        let chooses_scale =
+            CHOOSING.contains(&name) && args.iter().any(|it| it.expr.data_type.scale() > 0);
+        let is_lossy = match &expr.data_type {
+            DataType::Time(_) => true,
+            DataType::Decimal(..) | DataType::Array(_) => {
+                has_variable_scale(&expr.data_type)
+                    || chooses_scale
+                    || args.iter().any(|it| it.is_lossy)
+            }
+            _ => false,
+        };
+        let is_writable = is_writable
+            && !scope.keys.contains(&expr)
+            && args.iter().all(|it| hidden_type(&it.expr).is_none());
+        Ok(Operand {
+            expr,
+            form: is_writable.then_some((template, args)),
+            is_lossy,
+            follows_clock,
+        })
+    }
+
+    pub(super) fn operands(&mut self, scope: &mut Scope, terms: &[Term]) -> Result<Vec<Operand>> {
+        terms.iter().map(|it| self.operand(scope, it)).collect()
+    }
+
+    /// Lets the dialect read the quoted literals that are compared with a time or an interval.
+    fn type_literals(&self, name: &str, term: &Term, args: &mut [Operand]) -> Result<(), String> {
+        let compares = COMPARISONS.contains(&name)
+            || ["IN", "NULLIF", "IS DISTINCT FROM", "COALESCE", "CASE"].contains(&name);
+        let to = args
+            .iter()
+            .filter(|_| compares)
+            .find_map(|it| match &it.expr.data_type {
+                DataType::Date => Some("date"),
+                DataType::Timestamp(..=6) => Some("timestamp"),
+                DataType::TimestampLtz(..=6) => Some("timestamptz"),
+                other => {
+                    (SourceType::of(other) == Some(SourceType::Interval)).then_some("interval")
+                }
+            });
+        for (arg, term) in args.iter_mut().zip(&term.args) {
+            if let (Some(to), TermKind::Literal(_), DataType::String) =
+                (to, &term.kind, &arg.expr.data_type)
+            {
+                arg.expr =
+                    self.computed(&format!("CAST({{0}} AS {to})"), std::slice::from_ref(arg))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Binds a call or a cast. Also returns whether the dialect may be asked for it.
+    fn operation(
+        &mut self,
+        scope: &Scope,
+        term: &Term,
+        (name, template): (&str, &str),
+        args: &[Operand],
+    ) -> Result<(Expr, bool), String> {
+        let exprs = Vec::from_iter(args.iter().map(|it| it.expr.clone()));
+        let is_opaque = exprs.iter().any(|it| self.is_unknown(it));
+        let is_own_operator = match &term.kind {
+            TermKind::Call(call) => {
+                call.written.is_none() || CHOOSING.contains(&name) || name == "ROW"
+            }
+            TermKind::Cast(to, _) => {
+                to.data_type.is_numeric()
+                    && exprs[0].data_type.is_numeric()
+                    && !has_variable_scale(&to.data_type)
+            }
+            _ => term
+                .constant(&DataType::IntervalMillis)
+                .or(term.constant(&DataType::IntervalMonths))
+                .is_none(),
+        };
+        let has_time = exprs
+            .iter()
+            .any(|it| matches!(it.data_type, DataType::Time(_)));
+        let prefers_own =
+            is_opaque || !self.cluster.is_timeless_job() || (is_own_operator && !has_time);
+
+        let own = self.apply_own(scope, term, exprs);
+        if prefers_own && own.is_ok() {
+            return own.map(|it| (it, name != "ROW"));
+        }
+        match self.apply_dialect(name, template, args) {
+            Ok(mut expr) => {
+                if let TermKind::Cast(to, _) = &term.kind
+                    && to.data_type.is_timestamp()
+                {
+                    expr.data_type = to.data_type.clone();
+                }
+                Ok((expr, true))
+            }
+            Err(cause) => own.map(|it| (it, false)).or(Err(cause)),
+        }
+    }
+
+    fn apply_dialect(&self, name: &str, template: &str, args: &[Operand]) -> Result<Expr, String> {
+        let hidden = args.iter().find_map(|it| hidden_type(&it.expr));
+        hidden
+            .iter()
+            .try_for_each(|it| source_types::check_as_text(name, it))?;
+        let mut expr = self.computed(template, args)?;
+        if let Some(source) = hidden
+            .filter(|_| name == "[:]" || (name.starts_with("ARRAY") && name != "ARRAY_TO_STRING"))
+        {
+            expr.data_type = source.tagged(&expr.data_type);
+        }
+
+        let varies = |it: &Expr| has_variable_scale(&it.data_type);
+        if expr.data_type == DataType::String
+            && name != "TO_CHAR"
+            && args.iter().any(|it| varies(&it.expr))
+            && expr.children().iter().any(varies)
+        {
+            return Err("a view has lost the scale of this number, so its text would differ from the query's; use round(…, digits) first".to_owned());
+        } else if (name == VERBATIM || name == "CAST") && expr.children().is_empty() {
+            expr.eval(
+                &[],
+                &mut flow_expr::Context::new(self.plan.settings.zone, 0),
+            )?;
+        }
+        Ok(expr)
+    }
+
+    /// Returns the array of a function that [returns rows](returns_rows).
+    pub(super) fn elements(&mut self, scope: &mut Scope, term: &Term) -> Result<Expr> {
+        if let ("UNNEST", [array]) = (term.function(), &term.args[..]) {
+            return self.bind(scope, array);
+        }
+        let args = self.operands(scope, &term.args)?;
+        args.iter()
+            .try_for_each(super::clock::check_settled)
+            .at(term.position)?;
+        let template = format!(
+            "{}({})",
+            term.function().to_lowercase(),
+            spelling::list(0..args.len())
+        );
+        scope.grouped(
+            &self.computed(&template, &args).at(term.position)?,
+            term.position,
+        )
+    }
+
+    /// Multiplies the scope's rows by those of a function in the select list.
+    fn selected_elements(&mut self, scope: &mut Scope, term: &Term) -> Result<Expr> {
+        let misplaced = || {
+            format!(
+                "a job cannot call {} here; call it in FROM",
+                term.function().to_lowercase()
+            )
+        };
+        std::mem::take(&mut scope.may_multiply)
+            .then_some(())
+            .ok_or_else(misplaced)
+            .at(term.position)?;
+        let (array, rows) = (self.elements(scope, term)?, scope.rows(term.position)?);
+        let has_fields = matches!(SourceType::untagged(&array.data_type), DataType::Array(it) if matches!(*it, DataType::Row(_)));
+        let node = self.unnest(rows, array, false, false).at(term.position)?;
+        scope.node = Some(node);
+        let is_single = !has_fields && self.width(node) == self.width(rows) + 1;
+        is_single
+            .then(|| self.column(node, self.width(rows)))
+            .ok_or_else(misplaced)
+            .at(term.position)
+    }
+}

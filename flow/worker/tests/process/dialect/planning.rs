@@ -1,0 +1,298 @@
+//! Plans and runs views with the dialect of queries, without a broker and with a clock of its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use flow_engine::{Engine, Store, StoreError};
+use flow_model::dialect::{Dialect, FunctionKind};
+use flow_model::time::DAY_MS;
+use flow_model::{Changelog, DataType, Kind, Options, Row, Value, Zone};
+use flow_plan::{Plan, Table};
+use flow_query::Postgres;
+use flow_sql::{Access, Catalog, Connectors, InCluster};
+
+const HOUR_MS: i64 = 3_600_000;
+pub(super) const UNKNOWN_FUNCTIONS: [(&str, &str); 2] = [
+    ("SELECT lenght('a') FROM t", "did you mean length?"),
+    ("SELECT risk_score(x) FROM t", "CREATE FUNCTION"),
+];
+
+/// The functions of queries that no view has, with the reason.
+const ONLY_IN_QUERIES: [(&str, &str); 2] = [
+    (
+        "current_time rand random uuid",
+        "the result differs each time",
+    ),
+    ("union_extract union_tag", "no table has a union"),
+];
+/// The functions of jobs that queries lack, besides those that make a query run as a job.
+const ONLY_IN_JOBS: [(&str, &str); 1] = [("and", "it is syntax")];
+/// A view has to take each function with one of these.
+const ARGUMENTS: &str = "x|s|a|x, x|s, s|s, x|a, x|a, a||s, s, s|x, x, x|a, x, x|x, a|a, s|s, s, x|'day', made|made, 'YYYY'|m|m, 'k'|'k', x|a, x, x, x|x > 1|x, 0.5|x, x, 0.5|x, 'Int64'|x, 'k', 'v'|made|'1 day', made|s PLACING s FROM x|s IN s";
+
+/// `t` is a topic of events, and any other name is a captured table.
+struct Cluster;
+
+impl Catalog for Cluster {
+    fn table(&self, _: Option<&str>, name: &str, _: Access) -> Result<Option<String>, String> {
+        let columns = match name {
+            "orders" => {
+                "id INT, who STRING, price DECIMAL(38, 20), quantity INT, fee DECIMAL(8, 2), weight DOUBLE, paid BOOLEAN, made TIMESTAMP_LTZ(6), sent TIMESTAMP_LTZ(6), due DATE, doc STRING, tags ARRAY<STRING>, level STRING"
+            }
+            "people" => "name STRING, city STRING",
+            _ => "x INT, made TIMESTAMP_LTZ(6), s STRING, a ARRAY<INT>, m MAP<STRING, INT>",
+        };
+        let key = if name == "keyed" {
+            ", PRIMARY KEY (x) NOT ENFORCED"
+        } else {
+            ""
+        };
+        Ok(Some(format!("CREATE TABLE {name} ({columns}{key})")))
+    }
+
+    fn registry(&self) -> Result<Option<String>, String> {
+        Ok(None)
+    }
+
+    fn has_exact_rules(&self) -> bool {
+        true
+    }
+
+    fn dialect(&self) -> Option<&'static dyn Dialect> {
+        Some(&Postgres)
+    }
+}
+
+impl Connectors for Cluster {
+    fn source(&self, table: &Table) -> Result<Changelog, String> {
+        Ok(if table.name == "t" {
+            Changelog::Append
+        } else {
+            Changelog::Retract
+        })
+    }
+
+    fn sink(&self, _: &Table) -> Result<Changelog, String> {
+        Ok(Changelog::Retract)
+    }
+
+    fn metadata(&self, _: &Options, key: &str, _: bool) -> Result<DataType, String> {
+        Err(key.to_owned())
+    }
+}
+
+fn plan(query: &str) -> Result<Plan, String> {
+    let cluster = InCluster {
+        catalog: Arc::new(Cluster),
+        result_table: Some("v"),
+    };
+    flow_sql::plan_in_cluster(query, Zone::UTC, &Cluster, None, Some(cluster))
+        .map_err(|it| it[0].message.clone())
+}
+
+/// Returns twenty steps of `CASE` below a filter, and a thousand terms that are joined by `OR`.
+pub(super) fn long_statements() -> [String; 2] {
+    let steps = (0..20).map(|it| {
+        format!(
+            ", a{} AS (SELECT CASE WHEN x > 1 THEN x - 1 ELSE x END AS x FROM a{it})",
+            it + 1
+        )
+    });
+    let terms = Vec::from_iter((10..1010).map(|it| format!("x = {it}")));
+    [
+        format!(
+            "WITH a0 AS (SELECT x FROM t){} SELECT x FROM a20 WHERE x > 1 ORDER BY x LIMIT 5",
+            String::from_iter(steps)
+        ),
+        format!("SELECT x FROM t WHERE {}", terms.join(" OR ")),
+    ]
+}
+
+#[test]
+fn views_take_long_chains_and_give_advice_on_unknown_functions() {
+    for query in long_statements() {
+        assert!(plan(&query).unwrap().explain().len() < 50_000);
+    }
+    for (query, advice) in UNKNOWN_FUNCTIONS {
+        assert!(plan(query).unwrap_err().contains(advice), "{query}");
+    }
+}
+
+#[test]
+fn a_function_that_only_queries_have_is_listed_with_its_reason() {
+    let lacking = Postgres.functions().iter().filter(|(name, kind)| {
+        let shapes: &[&str] = match kind {
+            FunctionKind::Scalar => &["@ IS NULL FROM t", "made < @ FROM t"],
+            FunctionKind::Aggregate => &["@ FROM t GROUP BY x", "@ OVER (ORDER BY x) FROM t"],
+            FunctionKind::Window => &["@ OVER (ORDER BY x) FROM t"],
+        };
+        let fits = |shape: &str, arguments| {
+            plan(&format!(
+                "SELECT {}",
+                shape.replace('@', &format!("{name}({arguments})"))
+            ))
+            .is_ok()
+        };
+        !shapes
+            .iter()
+            .any(|shape| ARGUMENTS.split('|').any(|it| fits(shape, it)))
+    });
+    let stated = ONLY_IN_QUERIES
+        .iter()
+        .flat_map(|(names, _)| names.split(' '));
+    assert_eq!(
+        BTreeSet::from_iter(lacking.map(|it| it.0.as_str())),
+        stated.collect()
+    );
+}
+
+#[test]
+fn a_function_that_only_jobs_have_is_listed_with_its_reason() {
+    let names = flow_expr::function_names()
+        .into_iter()
+        .filter(|it| it.starts_with(char::is_alphabetic) && !it.contains(' '));
+    let names = names
+        .filter(|name| flow_expr::stream_function_names().all(|it| it != *name))
+        .map(str::to_lowercase);
+    let lacking = BTreeSet::from_iter(names.filter(|it| !Postgres.functions().contains_key(it)));
+    let stated = ONLY_IN_JOBS.iter().flat_map(|(names, _)| names.split(' '));
+    assert_eq!(lacking, stated.map(str::to_owned).collect());
+}
+
+/// `FLOW_SEEDS` is the number of mutations of each statement.
+#[test]
+fn a_damaged_statement_is_planned_or_refused() {
+    let mut rng = fastrand::Rng::with_seed(1);
+    for query in include_str!("everyday/shop.sql")
+        .lines()
+        .filter(|it| it.starts_with("SELECT"))
+    {
+        let tokens = Vec::from_iter(query.split_inclusive([' ', '(', ')', ',', '[', ':']));
+        for _ in 0..std::env::var("FLOW_SEEDS").map_or(10, |it| it.parse().unwrap()) {
+            let mut mutated = tokens.clone();
+            mutated[rng.usize(..tokens.len())] = if rng.bool() {
+                ""
+            } else {
+                tokens[rng.usize(..tokens.len())]
+            };
+            assert_ne!(
+                plan(&mutated.concat()).map_or_else(|cause| cause, |it| it.explain()),
+                ""
+            );
+        }
+    }
+}
+
+#[derive(Default)]
+struct Memory(Mutex<BTreeMap<Vec<u8>, Vec<u8>>>);
+
+impl Store for Memory {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.0.lock().unwrap().get(key).cloned())
+    }
+
+    fn scan(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), StoreError> {
+        self.0
+            .lock()
+            .unwrap()
+            .range(from.to_vec()..to.to_vec())
+            .all(|(key, value)| visit(key, value));
+        Ok(())
+    }
+}
+
+/// Restarts a view with these rows, and returns its changes up to and including the time `now`.
+fn commit(plan: &Arc<Plan>, store: &Arc<Memory>, rows: Vec<Row>, now: i64) -> Vec<Row> {
+    let mut engine = Engine::new(plan.clone(), store.clone(), 1, 0).unwrap();
+    engine.push(0, "0", rows, now + 1).unwrap();
+    let changes = engine.finish_epoch(now + 1).unwrap();
+    assert!(engine.is_settled() && engine.blocking_error().is_none());
+    let mut stored = store.0.lock().unwrap();
+    for (key, value) in changes.iter() {
+        stored.remove(key);
+        stored.extend(value.map(|it| (key.to_vec(), it.to_vec())));
+    }
+    engine.take_output(0)
+}
+
+#[test]
+fn rows_enter_and_leave_a_view_as_time_passes_and_leave_no_state() {
+    type Holds = fn(i64, i64) -> bool;
+    let conditions: [(&str, Holds); 5] = [
+        ("made > now() - interval '1 hour'", |made, now| {
+            made > now - HOUR_MS
+        }),
+        (
+            "made BETWEEN now() - interval '2 hours' AND now()",
+            |made, now| (now - 2 * HOUR_MS..=now).contains(&made),
+        ),
+        ("extract(epoch FROM now() - made) / 60 < 30", |made, now| {
+            now - made < HOUR_MS / 2
+        }),
+        ("made::date = current_date", |made, now| {
+            made / DAY_MS == now / DAY_MS
+        }),
+        ("made >= date_trunc('hour', now()) OR x < 0", |made, now| {
+            made >= now - now % HOUR_MS
+        }),
+    ];
+    let start = 21_000 * DAY_MS - 3 * HOUR_MS;
+    for ((condition, holds), table) in conditions
+        .into_iter()
+        .flat_map(|it| [(it, "t"), (it, "keyed")])
+    {
+        let plan = Arc::new(plan(&format!("SELECT x FROM {table} WHERE {condition}")).unwrap());
+        let (store, mut rows, mut shown) = (Arc::default(), BTreeMap::new(), BTreeSet::new());
+        for step in 0..60 {
+            // The clock stops just before, at and just after each half of an hour.
+            let now = start + step / 3 * HOUR_MS / 2 + step % 3 - 1 + step / 59 * 2 * DAY_MS;
+            let (id, made) = (
+                if table == "t" { step } else { step % 11 },
+                start + (step * 7 % 16 - 4) * HOUR_MS / 2,
+            );
+            let mut row = Row::insert(vec![
+                id.into(),
+                Value::millis(made),
+                Value::Null,
+                Value::Null,
+                Value::Null,
+            ]);
+            if step < 24 && table != "t" && step % 5 == 0 {
+                row.kind = Kind::Delete;
+                rows.remove(&id);
+            } else if step < 24 {
+                rows.insert(id, made);
+            }
+            for change in commit(
+                &plan,
+                &store,
+                Vec::from_iter((step < 24).then_some(row)),
+                now,
+            ) {
+                let id = change.values[0].as_int();
+                assert!(if change.kind.adds() {
+                    shown.insert(id)
+                } else {
+                    shown.remove(&id)
+                });
+            }
+            let expected = rows.iter().filter(|it| holds(*it.1, now)).map(|it| *it.0);
+            assert_eq!(
+                shown,
+                expected.collect(),
+                "{condition} on {table} at {step}"
+            );
+        }
+        // Each operator stores its size, and a table's current rows are kept for their updates.
+        let kept = if table == "t" { 0 } else { rows.len() };
+        assert!(
+            store.0.lock().unwrap().len() <= kept + plan.states().len(),
+            "{condition}"
+        );
+    }
+}
