@@ -128,8 +128,8 @@ pub(crate) fn recover(options: &RepairOptions) -> Result<Listing> {
         .data
         .iter()
         .map(|path| open(path, now).with_context(|| format!("cannot open {}", path.display())));
-    let (mut nodes, directories) = nodes.collect::<Result<(Vec<_>, Vec<_>)>>()?;
-    let plan = survivors::plan(&mut nodes, now.wall)?;
+    let (nodes, directories) = nodes.collect::<Result<(Vec<_>, Vec<_>)>>()?;
+    let plan = survivors::plan(&nodes, now.wall)?;
 
     let notices = notices(&plan.image, plan.source, &nodes);
     if !options.dry_run {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use thalweg_cluster::damage;
-use thalweg_cluster::message::ControllerCommand;
+use thalweg_cluster::node_recovery::Event;
 use tokio::time::{Instant, sleep};
 
 use super::Cluster;
@@ -40,13 +40,8 @@ pub(super) async fn replace_damaged(cluster: Rc<Cluster>) {
             );
             cluster.partitions.schedule_cleanup();
         }
-        if let Some(damaged) = report {
-            if let Err(error) = cluster
-                .request_controller(ControllerCommand::Damaged(damaged))
-                .await
-            {
-                tracing::warn!(%error, "failed to report damaged replicas to the controller; retrying");
-            }
+        if let Some(report) = report {
+            cluster.on_recovery_event(Event::Damaged { report, led });
         } else if deadline.take_if(|at| *at <= Instant::now()).is_some() {
             report_irreplaceable(&cluster);
         }

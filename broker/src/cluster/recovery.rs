@@ -29,6 +29,7 @@ pub(super) struct RecoveryDriver {
     machine: RefCell<Option<Recovery>>,
     sole_voters: OneAtATime,
     overruled: OneAtATime,
+    damaged: OneAtATime,
 }
 
 /// The task of a request that the state machine repeats until it has taken effect.
@@ -209,6 +210,9 @@ impl Cluster {
             Action::ReplaceOverruled(replicas) => {
                 tasks.overruled.spawn(cluster.replace_overruled(replicas))
             }
+            Action::ReplaceDamaged(replicas) => {
+                tasks.damaged.spawn(cluster.replace_damaged(replicas))
+            }
             Action::ProbeVoters => drop(spawn_local(cluster.probe_voters())),
             Action::PollMetadataEnds => drop(spawn_local(cluster.poll_metadata_ends())),
             Action::Rejoin(cause) => self.rejoin(&cause),
@@ -240,6 +244,13 @@ impl Cluster {
             Err(error) => {
                 tracing::warn!(%error, "cannot change the voters of partitions with two replicas; retrying");
             }
+        }
+    }
+
+    async fn replace_damaged(self: Rc<Self>, damaged: Damaged) {
+        let request = ControllerCommand::Damaged(damaged);
+        if let Err(error) = self.request_controller(request).await {
+            tracing::warn!(%error, "failed to report damaged replicas to the controller; retrying");
         }
     }
 

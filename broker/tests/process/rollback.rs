@@ -202,7 +202,7 @@ fn a_restore_is_remembered_until_the_files_of_a_replica_are_back() {
 /// and where they are.
 fn start_without_complete_files(nodes: &mut TestCluster) -> (PathBuf, PathBuf) {
     let files = move_files_away(&nodes.settings[COMPLETE].0);
-    nodes.start_some(&[COMPLETE, RESTORED, BEHIND]);
+    nodes.start_missing();
     let advice = "only on node 1: do not wipe that data. If files are missing there, put them back";
     let log = || nodes.node(RESTORED).log();
     assert!(eventually(|| log().contains(advice)), "{}", log());
@@ -228,6 +228,39 @@ fn an_unclean_election_ends_the_wait_for_a_damaged_replica() {
     assert_eq!(elect_unclean(nodes.node(BEHIND)), [0]);
     await_replicas(&nodes, &[1, 2, 3]);
     // The first node's journal still has the records that the others lack.
+    assert_eq!(nodes.records(), written.values);
+}
+
+#[test]
+fn a_restored_node_waits_for_the_files_of_its_only_partner() {
+    let mut nodes = TestCluster::start_roles(&[BROKER, BROKER, CONTROLLER]);
+    create_on(&nodes, "t", &[1, 2]);
+    let mut written = TrackedProducer::new(&nodes);
+    written.write(&nodes, 5);
+    // After a shutdown, the journal alone cannot rebuild the replica.
+    stop(&mut nodes, COMPLETE);
+    nodes.start_one(COMPLETE);
+    written.write(&nodes, 1);
+    await_replicas(&nodes, &[1, 2]);
+
+    nodes.node(RESTORED).signal("STOP");
+    assert!(eventually(|| nodes.node(RESTORED).is_stopped()));
+    let backup = snapshot(&nodes.settings[RESTORED].0, Medium::Files);
+    nodes.node(RESTORED).signal("CONT");
+    await_replicas(&nodes, &[1, 2]);
+    written.write(&nodes, 10);
+    // The controller learns of these writes from the next status.
+    std::thread::sleep(Duration::from_millis(10 * STATUS_INTERVAL_MS));
+    nodes.node(RESTORED).signal("STOP");
+    nodes.kill(COMPLETE);
+    nodes.kill(RESTORED);
+    restore(backup);
+
+    let (present, away) = start_without_complete_files(&mut nodes);
+    stop(&mut nodes, COMPLETE);
+    fs::rename(away, present).unwrap();
+    nodes.start_one(COMPLETE);
+    written.write(&nodes, 1);
     assert_eq!(nodes.records(), written.values);
 }
 

@@ -28,7 +28,7 @@ pub fn open<D: Disk>(disk: D, config: ShardConfig, now: Now) -> Result<Shard<D>,
 ///
 /// Dropping a replica cannot be undone, so another one must have all committed records: it leads,
 /// or it is the other of two and was not demoted. Otherwise the replica waits for an operator to
-/// restore its files.
+/// restore its files. The caller has to check that the other of two was not restored.
 pub fn report<D: Disk>(
     shard: &mut Shard<D>,
     follower: &Follower,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use thalweg_consensus::Group;
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
-use thalweg_model::{BrokerId, LogIndex, Now, ReplicaId, Term};
+use thalweg_model::{BrokerId, LeaderEpoch, LogIndex, Now, Offset, ReplicaId, Term};
 
 use crate::{Conflicts, Shard};
 
@@ -141,6 +141,13 @@ impl<D: Disk> Shard<D> {
             replica.high_watermark = committed;
         }
         result
+    }
+
+    /// The leader epoch of the record at this offset, also if compaction has removed the record.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn epoch_of_record(&self, group: GroupId, offset: Offset) -> Option<LeaderEpoch> {
+        self.replicas.get(&group)?.log.epochs().at(offset)
     }
 
     /// The number of the last durable journal block. Only a rollback lowers it.

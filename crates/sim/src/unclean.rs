@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 
 use thalweg_cluster::remains;
 use thalweg_cluster::unclean::Survival;
+use thalweg_log::disk::SimDisk;
 use thalweg_metadata::image::{MetadataImage, UncleanLeader};
 use thalweg_model::{BrokerId, LeaderEpoch, Tick, TopicPartition};
-use thalweg_replica::LogEnd;
+use thalweg_replica::{LogEnd, SalvageJob};
 
 use crate::node::SimNode;
 use crate::oracle::ReplicaContents;
@@ -117,6 +118,17 @@ impl World {
                 .note(now, || format!("{id} chooses {choice:?} of {ends:?}"));
             self.node(id).elect_unclean(choice, now);
         }
+    }
+
+    /// Performs a node's salvage, with the records that the nodes which it reaches lend it.
+    pub(crate) fn salvage(&mut self, id: BrokerId, job: SalvageJob<SimDisk>) {
+        let (partition, mut live) = (job.partition(), Vec::from_iter(self.view_of(id).live));
+        live.retain(|&node| node != id);
+        let salvaged = job.perform_with(&live, &|node, wanted| {
+            let lender = self.nodes[Self::index(node)].lender(partition);
+            lender.map_or_else(|| Ok(Vec::new()), |lender| lender.lend(wanted))
+        });
+        self.node(id).on_salvaged(salvaged);
     }
 
     /// Suspends the partitions that have a new unclean election in the newest metadata image.

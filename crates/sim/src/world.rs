@@ -812,6 +812,7 @@ impl World {
                 Output::ImageChanged if self.swarm.is_drill => {}
                 Output::ImageChanged => self.on_image_changed(id)?,
                 Output::Placed(placed) => self.check_placement(&placed)?,
+                Output::Salvage(job) => self.salvage(id, *job),
                 Output::ProbeVoters => self.probe_voters(id),
                 Output::PollMetadataEnds => self.poll_metadata_ends(id),
                 Output::Restart(cause) => {

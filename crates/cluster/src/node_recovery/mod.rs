@@ -2,12 +2,14 @@
 //! the simulator only perform those (`docs/internals/rollbacks.md`).
 //!
 //! The [`Guard`] decides when replicas may vote. Around it, `quorum` notices a lost metadata quorum,
-//! `returning` takes back a node that was given up, and `ways_out` chooses the operator's advice.
+//! `returning` takes back a node that was given up, `replacement` gives up damaged replicas, and
+//! `ways_out` chooses the operator's advice.
 
 mod alone;
 mod losses;
 mod protocol;
 mod quorum;
+mod replacement;
 mod returning;
 mod ways_out;
 
@@ -23,6 +25,7 @@ pub use self::losses::possible_losses;
 pub use self::protocol::{Action, ClusterView, ConfiguredVoters, Event, MetadataEnds, Notice};
 pub use self::quorum::QUORUM_LOSS_TIMEOUT;
 use self::quorum::QuorumWatch;
+use self::replacement::AwaitedPartners;
 use self::returning::MetadataProgress;
 pub use self::returning::{DroppedReplicas, drop_obsolete};
 pub use self::ways_out::{QuorumWait, Remedy, named, offline_remedies, stored_partitions};
@@ -58,6 +61,7 @@ pub struct Recovery {
     statuses_due: Tick,
     quorum: QuorumWatch,
     progress: MetadataProgress,
+    partners: AwaitedPartners,
 }
 
 impl Recovery {
@@ -75,6 +79,7 @@ impl Recovery {
             statuses_due: now,
             quorum: QuorumWatch::default(),
             progress: MetadataProgress::default(),
+            partners: AwaitedPartners::new(),
         }
     }
 
@@ -102,6 +107,9 @@ impl Recovery {
                 actions.extend(self.replace_overruled(shard, follower.image(), &led));
                 actions.extend(self.check_quorum(&view, now.tick));
             }
+            (Event::Damaged { report, led }, Some(follower)) => {
+                actions = self.on_damaged(follower.image(), report, &led);
+            }
             (Event::Status(from, status), _) => {
                 if self.guard.on_status(shard, from, *status, now.tick) {
                     actions.push(Action::Report(Notice::RolledBack(from)));
@@ -109,6 +117,7 @@ impl Recovery {
             }
             (Event::LogEnds(from, partitions, ends), _) => {
                 self.guard.on_log_ends(from, &partitions, &ends);
+                actions.extend(self.on_partner_ends(&partitions, &ends, now.tick));
             }
             (Event::Saved { is_durable }, _) => self.guard.saved(is_durable),
             (Event::FoundEmpty(node), _) => self.on_found_empty(node),
@@ -121,7 +130,13 @@ impl Recovery {
             }
             (Event::GiveUp(nodes), _) => self.guard.give_up(nodes),
             (Event::ShutdownBegan, _) => self.guard.begin_stop(now.tick),
-            (Event::TakeoverCheck | Event::Review { .. } | Event::MetadataEnds(_), None) => {}
+            (
+                Event::TakeoverCheck
+                | Event::Review { .. }
+                | Event::Damaged { .. }
+                | Event::MetadataEnds(_),
+                None,
+            ) => {}
         }
         actions
     }

@@ -60,6 +60,13 @@ pub enum Event {
         /// Those of [`super::Recovery::overruled`] that have live leaders.
         led: BTreeSet<TopicPartition>,
     },
+    /// Replicas cannot be opened. This is repeated until they are replaced.
+    Damaged {
+        /// The result of [`crate::damage::report`].
+        report: Damaged,
+        /// The partitions in it that have live leaders.
+        led: BTreeSet<TopicPartition>,
+    },
     /// A node has sent its status.
     Status(BrokerId, Box<Status>),
     /// A node has responded to [`Action::RequestLogEnds`].
@@ -96,6 +103,8 @@ pub enum Action {
     RequestSoleVoters(SoleVotersWanted),
     /// Have the controller replace these replicas, whose last records were given up.
     ReplaceOverruled(Damaged),
+    /// Have the controller replace these replicas, which cannot be opened.
+    ReplaceDamaged(Damaged),
     /// Send a discovery request to each configured voter, and report [`Event::Probed`] last.
     ProbeVoters,
     /// Request the end of the metadata log from each connected node.

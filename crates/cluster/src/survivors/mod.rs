@@ -9,18 +9,19 @@ use std::io;
 use thalweg_log::disk::Disk;
 use thalweg_metadata::config::StaticConfigs;
 use thalweg_metadata::controller::UncleanChoice;
-use thalweg_metadata::image::ReplayError;
+use thalweg_metadata::image::{PartitionImage, ReplayError};
 use thalweg_metadata::{Controller, MetadataImage};
-use thalweg_model::{BrokerId, Term, Timestamp, TopicPartition};
+use thalweg_model::{BrokerId, LogIndex, Term, Timestamp, TopicPartition};
+use thalweg_replica::LogEnd;
 
 pub use self::node::StoppedNode;
+use crate::FollowError;
 use crate::metadata_log::METADATA_PARTITION;
 use crate::node_recovery::{named, stored_partitions};
 use crate::recovery::succeeds;
 use crate::remains::{self, Inspection, Report};
 use crate::rollback::term_of_election;
 use crate::unclean::{self, Survival};
-use crate::{FollowError, committed};
 
 /// Why a cluster cannot continue from the given directories.
 #[derive(Debug, thiserror::Error)]
@@ -60,9 +61,6 @@ pub enum RecoverError {
     /// The remains of a replica cannot be read.
     #[error("cannot read the data directory of node {0}")]
     Remains(BrokerId, #[source] io::Error),
-    /// A metadata log cannot be read.
-    #[error(transparent)]
-    Read(#[from] committed::ReadError),
     /// A metadata log cannot be replayed.
     #[error(transparent)]
     Follow(#[from] FollowError),
@@ -87,15 +85,16 @@ pub struct RecoveryPlan {
 /// # Errors
 /// The nodes have no common history, or their files cannot be read.
 pub fn plan<D: Disk>(
-    nodes: &mut [StoppedNode<D>],
+    nodes: &[StoppedNode<D>],
     now: Timestamp,
 ) -> Result<RecoveryPlan, RecoverError> {
-    let source = newest(nodes)?.survivor.node;
-    ensure_one_history(nodes, source)?;
+    let newest = newest(nodes)?;
+    ensure_one_history(nodes, newest)?;
+    let source = newest.survivor.node;
 
     let survivors: Vec<_> = nodes.iter().map(|stopped| stopped.survivor).collect();
     let is_lost = |node| survivors.iter().all(|survivor| survivor.node != node);
-    let image = newest(nodes)?.recovered_image(&survivors, is_lost, now)?;
+    let image = newest.recovered_image(&survivors, is_lost, now)?;
     let elections = elections(&image, nodes)?;
     let choices: Vec<_> = elections.iter().map(|&(choice, _)| choice).collect();
     let elected = Controller::new(&image, source, &StaticConfigs::default())
@@ -132,27 +131,62 @@ fn newest<D: Disk>(nodes: &[StoppedNode<D>]) -> Result<&StoppedNode<D>, RecoverE
 /// Refuses to choose between two histories of the metadata. The log of a restored controller that
 /// has led again has the latest term, but lacks what was committed after its backup.
 fn ensure_one_history<D: Disk>(
-    nodes: &mut [StoppedNode<D>],
-    source: BrokerId,
+    nodes: &[StoppedNode<D>],
+    newest: &StoppedNode<D>,
 ) -> Result<(), RecoverError> {
-    let (mut newest, rest): (Vec<_>, Vec<_>) = nodes
-        .iter_mut()
-        .partition(|stopped| stopped.survivor.node == source);
-    let newest = newest.pop().ok_or(RecoverError::NoDirectory)?;
-    let mut others = BTreeSet::new();
-    for node in rest {
-        if node.has_diverged_from(newest)? {
-            others.insert(node.survivor.node);
-        }
-    }
+    let diverged = nodes.iter().filter(|node| {
+        node.founding_id() == newest.founding_id()
+            && node.has_diverged_from(newest, METADATA_PARTITION)
+    });
+    let others: BTreeSet<_> = diverged.map(|node| node.survivor.node).collect();
     if others.is_empty() {
         return Ok(());
     }
     Err(RecoverError::Diverged {
         log: "the metadata".to_owned(),
-        newest: source,
+        newest: newest.survivor.node,
         others,
     })
+}
+
+/// Keeps an election from choosing a restored replica for its later term. If another replica has
+/// all its records and more, it counts as empty. If both have records of their own, the operator
+/// has to choose.
+fn pass_over_restored<D: Disk>(
+    image: &MetadataImage,
+    (id, partition): (TopicPartition, &PartitionImage),
+    nodes: &[&StoppedNode<D>],
+    ends: &mut [(BrokerId, Option<LogEnd>)],
+) -> Result<(), RecoverError> {
+    let open = nodes
+        .iter()
+        .zip(ends)
+        .filter_map(|(&node, (_, end))| Some((node, end.as_mut()?)));
+    let mut candidates: Vec<_> = open.collect();
+    candidates.retain(|(_, end)| partition.replicas.iter().any(|it| it.id == end.replica));
+    candidates.sort_by_key(|(_, end)| end.last);
+
+    while let Some((newest, end)) = candidates.pop() {
+        let rest = candidates.iter().map(|&(node, _)| node);
+        let diverged: Vec<_> = rest.filter(|it| it.has_diverged_from(newest, id)).collect();
+        if diverged.is_empty() {
+            break;
+        }
+        if diverged
+            .iter()
+            .any(|it| newest.exceeds(it, id, |own| own.log_end))
+        {
+            let topic = image.topic_by_id(id.topic).map_or("", |topic| &topic.name);
+            return Err(RecoverError::Diverged {
+                log: format!("the replica {topic}-{}", id.partition),
+                newest: newest.survivor.node,
+                others: diverged.iter().map(|node| node.survivor.node).collect(),
+            });
+        }
+        // Its vote must not count as part of a quorum either, because it would elect itself.
+        (end.last, end.is_restrained) = ((Term(0), LogIndex(0)), true);
+    }
+    Ok(())
 }
 
 /// Chooses leaders for the partitions that have no quorum among the survivors.
@@ -165,10 +199,11 @@ fn elections<D: Disk>(
     let mut elections = Vec::new();
     for (id, partition) in stored_partitions(image) {
         let ends = brokers.iter().map(|it| (it.survivor.node, it.log_end(id)));
-        let ends: Vec<_> = ends.collect();
+        let mut ends: Vec<_> = ends.collect();
         if let Some((_, Survival::Quorum)) = unclean::choose((id, partition), &ends) {
             continue;
         }
+        pass_over_restored(image, (id, partition), &brokers, &mut ends)?;
 
         let empty_replica = || {
             let next = brokers.get(elections.len().checked_rem(brokers.len())?)?;

@@ -1,15 +1,14 @@
 //! A stopped node whose disk has survived.
 
-use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
 use thalweg_metadata::MetadataImage;
-use thalweg_model::{BrokerId, LeaderEpoch, Offset, ReplicaId, Timestamp, TopicPartition, Uuid};
-use thalweg_replica::{LogEnd, Shard};
+use thalweg_model::{BrokerId, Offset, ReplicaId, Timestamp, TopicPartition, Uuid};
+use thalweg_replica::{LogEnd, ReplicaGauges, Shard};
 
 use super::RecoverError;
 use crate::recovery::{self, Survivor};
 use crate::rollback::StoredHistory;
-use crate::{Follower, committed, metadata_log};
+use crate::{Follower, metadata_log};
 
 /// The opened data directory of a stopped node.
 #[derive(Debug)]
@@ -18,7 +17,6 @@ pub struct StoppedNode<D: Disk> {
     pub survivor: Survivor,
     /// Its replicas.
     pub shard: Shard<D>,
-    group: GroupId,
     history: Option<StoredHistory>,
     /// The image of the whole metadata log, including uncommitted records.
     pub(super) image: MetadataImage,
@@ -50,7 +48,6 @@ impl<D: Disk> StoppedNode<D> {
         Ok(Self {
             survivor,
             shard,
-            group,
             history,
             image,
         })
@@ -89,31 +86,41 @@ impl<D: Disk> StoppedNode<D> {
         self.shard.log_end(self.shard.local_replica(partition)?.0)
     }
 
-    /// The leader epoch of the metadata record at this offset, which must be in the log.
-    fn epoch_at(&mut self, offset: u64) -> Result<Option<LeaderEpoch>, RecoverError> {
-        let (group, from) = (self.group, Offset::new(offset.cast_signed()));
-        let batches =
-            (self.shard).with_whole_log(group, |shard| committed::next(shard, group, from))?;
-        Ok(batches.first().and_then(|batch| batch.header().epoch()))
+    /// Whether this node has committed records of a partition that `other` lacks. A crash loses the
+    /// commit index, so any record counts as committed if `other` was rolled back.
+    pub(super) fn has_diverged_from(&self, other: &Self, partition: TopicPartition) -> bool {
+        let histories = other.history.as_ref().zip(self.history.as_ref());
+        let is_rolled_back = || {
+            histories.is_some_and(|(stored, witness)| {
+                stored.shows_rollback(other.survivor.node, witness)
+            })
+        };
+        self.exceeds(other, partition, |own| own.high_watermark)
+            || self.exceeds(other, partition, |own| own.log_end) && is_rolled_back()
     }
 
-    /// Whether this node has metadata records that were committed, and that `newest` lacks. If
-    /// `newest` was rolled back, any record may have been committed.
-    pub(super) fn has_diverged_from(&mut self, newest: &mut Self) -> Result<bool, RecoverError> {
-        let [own, other] = [&*self, &*newest].map(|node| node.shard.replica_gauges(node.group));
-        let (own, other) = own.zip(other).ok_or(RecoverError::NoMetadata)?;
-        let histories = newest.history.as_ref().zip(self.history.as_ref());
-        let is_rolled_back = histories
-            .is_some_and(|(stored, witness)| stored.shows_rollback(newest.survivor.node, witness));
-        let end = if is_rolled_back {
-            own.log_end
-        } else {
-            own.high_watermark
+    /// Whether `other` lacks one of this node's records below `end`. Logs that have one epoch at an
+    /// offset are equal up to it, so the last record decides.
+    pub(super) fn exceeds(
+        &self,
+        other: &Self,
+        partition: TopicPartition,
+        end: fn(&ReplicaGauges) -> u64,
+    ) -> bool {
+        let replicas = [self, other].map(|node| {
+            let (group, _) = node.shard.local_replica(partition)?;
+            Some((group, node.shard.replica_gauges(group)?))
+        });
+        let [Some((group, own)), Some((other_group, theirs))] = replicas else {
+            return false;
         };
-
-        let is_comparable =
-            end > own.log_start.max(other.log_start) && self.founding_id() == newest.founding_id();
-        Ok(is_comparable
-            && (end > other.log_end || self.epoch_at(end - 1)? != newest.epoch_at(end - 1)?))
+        let end = end(&own);
+        if end <= own.log_start.max(theirs.log_start) {
+            return false;
+        }
+        let last = Offset::new(end.cast_signed() - 1);
+        end > theirs.log_end
+            || self.shard.epoch_of_record(group, last)
+                != other.shard.epoch_of_record(other_group, last)
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_model::{BrokerId, TopicPartition};
 
 use super::Drill;
@@ -37,6 +38,11 @@ impl Ledger {
             let mut copies = self.copies.iter();
             copies.any(|(&node, numbers)| has(numbers, record) && is_selected(node, record.0))
         });
+    }
+
+    pub(super) fn may_lose_metadata(&self) -> bool {
+        let mut unprotected = self.acknowledged.difference(&self.protected);
+        unprotected.any(|&(partition, _)| partition == METADATA_PARTITION)
     }
 
     /// Notes what a crash has left on a node's disk.

@@ -130,7 +130,7 @@ impl Drill {
                     absent.extend(recovery.absent_voters(&view));
                 }
                 QuorumWait::Obstacle(_) | QuorumWait::Lost | QuorumWait::Restored(_) => {
-                    advice.push(Advice::Recover)
+                    advice.push(Advice::Recover);
                 }
                 QuorumWait::Unknown => {}
             }
@@ -243,7 +243,7 @@ impl Drill {
         let mut stopped: Vec<_> = opened.collect();
         let plan = loop {
             *nodes = stopped.iter().map(|node| node.survivor.node).collect();
-            match survivors::plan(&mut stopped, self.world.nodes[0].clock(now).wall) {
+            match survivors::plan(&stopped, self.world.nodes[0].clock(now).wall) {
                 Err(RecoverError::Diverged {
                     log,
                     newest,

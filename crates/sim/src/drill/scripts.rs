@@ -60,7 +60,7 @@ pub fn recover_restored_and_intact(seed: u64, has_new_records: bool) -> DrillOut
         drill.start(&[RESTORED, fifth, sixth].into())?;
         drill.give_up(INTACT)?;
         drill.give_up(fourth)?;
-        let widest = *drill.partitions.last().expect("a drill has topics");
+        let widest = drill.partitions[drill.partitions.len() - 1];
         drill.await_state("a majority continues", |it| {
             !it.leaderless().contains(&widest)
         })?;

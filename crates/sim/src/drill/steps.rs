@@ -53,6 +53,10 @@ impl Drill {
     /// Lets time pass, and then waits for the nodes that restart themselves.
     pub(super) fn pass(&mut self, millis: u64) -> Result<(), Violation> {
         let world = &mut self.world;
+        if self.ledger.may_lose_metadata() {
+            // With a grant to a sole voter, the cluster can forget an epoch, and use it again.
+            world.catalog.lost.extend(&self.partitions);
+        }
         world.run_until(world.schedule.now().after_ms(millis).0)?;
         while world
             .nodes

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use thalweg_cluster::remains::{Inspection, Report};
-use thalweg_log::disk::{Disk, DiskFile, OpenMode};
+use thalweg_log::disk::{Disk, DiskFile, OpenMode, SimDisk};
 use thalweg_log::journal::JournalError;
 use thalweg_log::partition::Scrubbed;
 use thalweg_log::{EntryRecord, GroupId};
 use thalweg_metadata::MetadataImage;
 use thalweg_model::{Offset, ReplicaId, Tick, TopicPartition};
-use thalweg_replica::{Effect, OpenError};
+use thalweg_replica::{Effect, Lender, OpenError, Salvaged};
 
 use super::SimNode;
 use crate::oracle::ReplicaContents;
@@ -91,6 +91,18 @@ impl SimNode {
             return None;
         }
         Inspection::of(shard, image, partition)?.perform().ok()
+    }
+
+    /// The node's records of a partition, for a salvage.
+    pub(crate) fn lender(&self, partition: TopicPartition) -> Option<Lender<SimDisk>> {
+        let inspection = Inspection::of(self.shard()?, self.image()?, partition)?;
+        inspection.into_lender().ok()
+    }
+
+    pub(crate) fn on_salvaged(&mut self, salvaged: Salvaged) {
+        if let Some(running) = &mut self.running {
+            running.shard.salvaged(salvaged);
+        }
     }
 
     /// Checkpoints the node, which is down, and deletes the newest segment of a replica. Returns the

@@ -708,7 +708,7 @@ impl Running {
                 .push(Output::Notice(format!("{name} is quarantined")));
         }
         while let Some(job) = self.shard.take_salvage_job() {
-            self.shard.salvaged(job.perform());
+            self.outputs.push(Output::Salvage(Box::new(job)));
         }
         let is_lease_pending =
             member.has_pending(|kind| matches!(kind, RequestKind::ReassignmentLease(_)));
@@ -755,20 +755,15 @@ impl Running {
         }
     }
 
-    /// Random faults damage a replica only while the others are complete, so only scenarios name
-    /// partitions without a leader.
+    /// Most workloads damage a replica only while the others are complete, so only scenarios and
+    /// drills name partitions without a leader.
     fn report_damage(&mut self, now: Now) {
-        if let (Some(member), Some(metadata)) = (&self.member, &self.metadata)
-            && let Some(damaged) = damage::report(&mut self.shard, &metadata.follower, |id| {
-                !self.leaderless.contains(&id)
-            })
-            && !member.has_pending(|kind| kind == RequestKind::Damaged)
+        let damaged = self.shard.damaged().map(|replica| replica.partition);
+        let led: BTreeSet<_> = damaged.filter(|id| !self.leaderless.contains(id)).collect();
+        if let Some(Metadata { follower, .. }) = &self.metadata
+            && let Some(report) = damage::report(&mut self.shard, follower, |id| led.contains(&id))
         {
-            self.send_to_controller(
-                RequestKind::Damaged,
-                Some(ControllerCommand::Damaged(damaged)),
-                now,
-            );
+            self.on_recovery_event(Event::Damaged { report, led }, now);
         }
     }
 

@@ -34,8 +34,8 @@ use thalweg_model::{
 };
 use thalweg_replica::limits::WRITE_BEHIND_BYTES_MAX;
 use thalweg_replica::{
-    Effect, OpenError, PartitionSpec, PeerMessage, ReplicaGauges, Shard, ShardConfig, Ticket,
-    WaiterId,
+    Effect, OpenError, PartitionSpec, PeerMessage, ReplicaGauges, SalvageJob, Shard, ShardConfig,
+    Ticket, WaiterId,
 };
 
 use self::backup::Backup;
@@ -99,6 +99,8 @@ pub(crate) enum Output {
     ProbeVoters,
     /// Its recovery needs the ends of the other metadata logs.
     PollMetadataEnds,
+    /// An elected replica collects what is left of its partition.
+    Salvage(Box<SalvageJob<SimDisk>>),
     /// A log message.
     Notice(String),
     /// A request for the bucket.

@@ -106,7 +106,7 @@ impl Running {
                 }
             }
             Action::RequestSoleVoters(wanted) => self.request_sole_voters(wanted, now),
-            Action::ReplaceOverruled(replicas) => {
+            Action::ReplaceOverruled(replicas) | Action::ReplaceDamaged(replicas) => {
                 self.request_once(
                     RequestKind::Damaged,
                     ControllerCommand::Damaged(replicas),

@@ -5,6 +5,7 @@
 mod anomalies;
 mod balancing;
 mod busy;
+mod drills;
 mod elections;
 mod history;
 mod replacement;
