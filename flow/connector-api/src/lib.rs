@@ -11,6 +11,8 @@ pub mod drivers;
 mod endpoint;
 mod error;
 pub mod http;
+#[doc(hidden)]
+pub mod http_server;
 pub mod lines;
 mod record;
 pub mod secrets;

@@ -8,17 +8,14 @@ use std::sync::Arc;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use datafusion::arrow::ipc::writer::StreamWriter;
+use flow_connector_api::http_server::{self, HalfClose};
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
 use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper::header::{self, HeaderMap, HeaderValue};
 use hyper::http::uri::Authority;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{copy, sink};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -33,35 +30,25 @@ type Frames = BoxStream<'static, Result<Frame<Bytes>>>;
 type Refusal = (StatusCode, String);
 
 pub(crate) async fn serve(
-    mut socket: TcpStream,
+    socket: TcpStream,
     engine: Arc<Engine>,
     access: Access,
 ) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let (tls, client) = (access.tls.clone(), socket.peer_addr()?);
-    let service =
-        service_fn(move |request| respond(request, Arc::clone(&engine), access.clone(), client));
-    let mut builder = http1::Builder::new();
-    builder
-        .timer(TokioTimer::new())
-        .header_read_timeout(HANDSHAKE_TIMEOUT);
-    let served = match tls {
+    let respond = move |request| respond(request, Arc::clone(&engine), access.clone(), client);
+    match tls {
         Some(tls) => {
-            let socket = timeout(HANDSHAKE_TIMEOUT, tls.accept(&mut socket)).await??;
-            builder
-                .serve_connection(TokioIo::new(socket), service)
-                .await
+            http_server::serve(
+                timeout(HANDSHAKE_TIMEOUT, tls.accept(socket)).await??,
+                HANDSHAKE_TIMEOUT,
+                HalfClose::Cancels,
+                respond,
+            )
+            .await
         }
-        None => {
-            builder
-                .serve_connection(TokioIo::new(&mut socket), service)
-                .await
-        }
-    };
-    served.map_err(io::Error::other)?;
-    // Unread input would reset the connection before a refused client has its response.
-    let _ended = timeout(HANDSHAKE_TIMEOUT, copy(&mut socket, &mut sink())).await;
-    Ok(())
+        None => http_server::serve(socket, HANDSHAKE_TIMEOUT, HalfClose::Cancels, respond).await,
+    }
 }
 
 async fn respond(

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use axum::Router;
 use axum::http::{StatusCode, header};
 use axum::routing::any;
+use flow_connector_api::http_server::{self, HalfClose};
 use flow_runtime::job::{JobStatus, Phase};
 use flow_state::{Result, clock};
-use hyper::server::conn::http1;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
 use metrics::{counter, gauge};
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use super::registry::StandbyStatus;
 
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4";
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after a failed accept, which usually means that no file descriptor is free.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// A process whose snapshot is older is stuck.
@@ -68,14 +69,16 @@ pub(crate) async fn serve(address: Option<SocketAddr>) -> Result<watch::Sender<S
 }
 
 async fn accept(listener: TcpListener, router: Router) {
-    let mut server = http1::Builder::new();
-    // The timer enables hyper's timeout for a request's headers.
-    server.timer(TokioTimer::new()).half_close(true);
     loop {
         match listener.accept().await {
             Ok((socket, _)) => {
                 let service = TowerToHyperService::new(router.clone());
-                tokio::spawn(server.serve_connection(TokioIo::new(socket), service));
+                tokio::spawn(http_server::serve(
+                    socket,
+                    READ_TIMEOUT,
+                    HalfClose::Waits,
+                    move |request| service.call(request),
+                ));
             }
             Err(_) => tokio::time::sleep(ACCEPT_BACKOFF).await,
         }

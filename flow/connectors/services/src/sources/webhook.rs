@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use flow_connector_api::content::decode_body;
+use flow_connector_api::http_server::{self, HalfClose};
 use flow_connector_api::source::{Chunk, Output, Positions, Source};
 use flow_connector_api::values::Text;
 use flow_connector_api::{Context, Endpoint, Error, Result};
@@ -17,15 +18,11 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::header::AUTHORIZATION;
 use hyper::http::request::Parts;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use subtle::ConstantTimeEq;
-use tokio::io::{copy, sink};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
@@ -99,24 +96,12 @@ impl Source for Webhook {
             *response.status_mut() = status;
             Ok::<_, Infallible>(response)
         };
-        let mut server = http1::Builder::new();
-        server
-            .timer(TokioTimer::new())
-            .header_read_timeout(READ_TIMEOUT);
-        let serve = async |mut socket: TcpStream| {
-            let connection =
-                server.serve_connection(TokioIo::new(&mut socket), service_fn(respond));
-            if connection.await.is_ok() {
-                // Unread input would reset the connection before a refused sender has its response.
-                let _ended = timeout(READ_TIMEOUT, copy(&mut socket, &mut sink())).await;
-            }
-        };
         let mut connections = FuturesUnordered::new();
         loop {
             tokio::select! {
                 Some(_) = connections.next() => {}
                 accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                    Ok((socket, _)) => connections.push(serve(socket)),
+                    Ok((socket, _)) => connections.push(http_server::serve(socket, READ_TIMEOUT, HalfClose::Cancels, respond)),
                     // Most likely there is no free file descriptor.
                     Err(_) => sleep(Duration::from_millis(50)).await,
                 },
