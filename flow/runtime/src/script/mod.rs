@@ -25,6 +25,8 @@ use crate::job::takeover::Request;
 use crate::job::{Bundle, Job, bind_secrets, check_name, legal_name};
 use resolve::RESULT_TABLE;
 
+#[doc(hidden)]
+pub use inputs::Trouble;
 pub use resolve::Purpose;
 
 const STDIN: &str = "stdin";
@@ -133,6 +135,24 @@ impl Script {
         self.plan_stored(Some(name))
     }
 
+    /// Plans the script like [`Self::plan`], and looks into the Java and PyFlink functions that it names.
+    #[doc(hidden)]
+    pub fn plan_for_test(&self, name: Option<&str>, inspection: &Inspection) -> Result<Job> {
+        let catalog = PinnedCatalog::new(self.bundle.tables.clone());
+        self.plan_quietly(name, &catalog, None, Some(inspection))
+            .map(|job| self.with_warnings(job))
+    }
+
+    /// Whether it is neither a dataflow nor a connector file.
+    #[doc(hidden)]
+    pub fn is_sql(&self) -> bool {
+        !self.is_dataflow() && !self.is_yaml() && matches!(self.plan_connector(None), Ok(None))
+    }
+
+    fn is_yaml(&self) -> bool {
+        self.file.ends_with(".yaml") || self.file.ends_with(".yml")
+    }
+
     fn plan_stored(&self, name: Option<&str>) -> Result<Job> {
         let catalog = PinnedCatalog::new(self.bundle.tables.clone());
         let result_table = self.bundle.tables.get(RESULT_TABLE).map(String::as_str);
@@ -151,7 +171,7 @@ impl Script {
             return self.plan_dataflow(name);
         } else if let Some(job) = self.plan_connector(name)? {
             return Ok(job);
-        } else if file.ends_with(".yaml") || file.ends_with(".yml") {
+        } else if self.is_yaml() {
             // Its errors say more than those of SQL.
             return self.plan_dataflow(name);
         }

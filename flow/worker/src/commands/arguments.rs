@@ -24,6 +24,16 @@ use crate::query::listeners::Listeners;
 
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 
+/// Returns how a command looks into Java and PyFlink functions.
+pub(super) fn inspection(policy: Policy, allows_missing: bool) -> Inspection {
+    let output = |line: &str| tracing::info!("{}", line.replace(char::is_control, " "));
+    Inspection {
+        policy,
+        output: std::sync::Arc::new(output),
+        allows_missing,
+    }
+}
+
 /// How a command prints its result.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum OutputFormat {
@@ -61,12 +71,7 @@ impl ScriptFile {
         purpose: Purpose,
         allows_missing: bool,
     ) -> Result<(Script, Job)> {
-        let output = |line: &str| tracing::info!("{}", line.replace(char::is_control, " "));
-        let inspection = Inspection {
-            policy: self.policy.clone(),
-            output: std::sync::Arc::new(output),
-            allows_missing,
-        };
+        let inspection = inspection(self.policy.clone(), allows_missing);
         let mut script = Script::read(&self.file)?;
         let settings = self.takeover.statements(&script.text)?;
         if !settings.is_empty() && (script.is_dataflow() || script.plan_connector(None)?.is_some())
@@ -205,7 +210,7 @@ impl Resources {
     }
 
     pub(super) fn environment(&self, cluster: ClusterConfig, policy: Policy) -> Environment {
-        crate::container::check_budget(self.memory.operator());
+        crate::container::check_budget(self.memory.operator(), 1);
         // No job's name has an `@`, so pools can share a state directory.
         let state_directory = match names::pool() {
             pool if pool.is_default() => self.state_dir.clone(),

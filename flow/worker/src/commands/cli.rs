@@ -61,7 +61,7 @@ pub(super) enum Command {
         #[command(flatten)]
         script: ScriptFile,
     },
-    /// Run a dataflow over the lines of files, and print its output and state. Needs no broker.
+    /// Run a SQL job or a dataflow over files, and print or compare its output. Needs no broker.
     Test(TestOptions),
     /// Report everything in a script that is wrong or unsupported. What needs a server or a jar
     /// that is absent is a warning.

@@ -62,6 +62,7 @@ mod serving;
 mod shell;
 mod shop;
 #[cfg(feature = "query")]
+mod sql_tests;
 mod sql_tools;
 mod standbys;
 #[cfg(feature = "query")]

@@ -1,45 +1,19 @@
-//! `test`: runs a dataflow over the lines of files, without a broker.
+//! Runs a dataflow over the lines of files.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
-use clap::Args;
 use flow_engine::{EmptyStore, Engine};
 use flow_format::Format;
 use flow_model::{Options, Row, Value};
-use flow_plan::{Operator, Plan, Table};
-use flow_runtime::script::Script;
-use flow_state::{Error, MemoryBudget, Result, clock};
+use flow_plan::{Plan, Table};
+use flow_runtime::job::Job;
+use flow_state::Result;
 
-use super::arguments::{OperatorOptions, ScriptFile};
-use super::print;
-
-/// The arguments of `test`.
-#[derive(Args)]
-pub(super) struct TestOptions {
-    #[command(flatten)]
-    script: ScriptFile,
-    /// Sends each line of a file to a topic. May be repeated; files are sent in this order.
-    #[arg(short, long, value_name = "TOPIC=FILE", required = true, value_parser = topic_file)]
-    input: Vec<(String, PathBuf)>,
-    /// Fails unless the topic gets exactly the lines of this file. May be repeated.
-    #[arg(long, value_name = "TOPIC=FILE", value_parser = topic_file)]
-    expect: Vec<(String, PathBuf)>,
-    /// What stands between key and value in a line [default: lines have no keys].
-    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    key_separator: Option<String>,
-    /// The memory budget of each service.
-    #[arg(long, value_name = "SIZE", default_value = "512MB")]
-    memory: MemoryBudget,
-    #[command(flatten)]
-    operators: OperatorOptions,
-}
-
-fn topic_file(text: &str) -> Result<(String, PathBuf), &'static str> {
-    let (topic, file) = text.split_once('=').ok_or("expected TOPIC=FILE")?;
-    Ok((topic.to_owned(), file.into()))
-}
+use super::simulation::closing_order;
+use super::{TestOptions, read_text};
+use crate::commands::print;
 
 /// A key and a value.
 type Record = [Value; 2];
@@ -118,22 +92,10 @@ impl Simulation {
 
     /// Closes all windows: those of a source after those of the services that write its topic.
     fn finish(&mut self) -> Result<()> {
-        let plan = Arc::clone(&self.plan);
-        let is_fed_by = |source: usize, other: usize| {
-            let topic = topic_of(&plan.sources[source].table);
-            let feeds = plan.reachable(|node| {
-                matches!(plan.nodes[node].operator, Operator::Sink(it) if topic_of(&plan.sinks[it].table) == topic)
-            });
-            let mut nodes = plan.nodes.iter().zip(feeds);
-            nodes.any(|(node, feeds)| {
-                feeds && matches!(node.operator, Operator::Source(it, _) if it == other)
-            })
-        };
-        let mut open = Vec::from_iter(0..plan.sources.len());
-        while !open.is_empty() {
-            let is_ready = |source: &usize| !open.iter().any(|other| is_fed_by(*source, *other));
-            let next = open.iter().position(is_ready).unwrap_or(0);
-            self.engine.finish_source(open.remove(next));
+        for source in closing_order(&self.plan, |sink, source| {
+            topic_of(sink) == topic_of(source)
+        }) {
+            self.engine.finish_source(source);
             self.send(VecDeque::new(), 0)?;
         }
         Ok(())
@@ -166,9 +128,7 @@ impl Simulation {
 impl TestOptions {
     /// The lines that are not blank, each with its number.
     fn read(&self, path: &Path) -> Result<Vec<(usize, Record)>> {
-        let bytes = std::fs::read(path).map_err(Error::file("read", path))?;
-        let text =
-            flow_yaml::decode(&path.to_string_lossy(), &bytes).map_err(|it| it.to_string())?;
+        let text = read_text(path)?;
         let bytes = |text: &str| Value::Bytes(text.as_bytes().into());
         let record = |line: &str| match self
             .key_separator
@@ -206,12 +166,11 @@ impl TestOptions {
     }
 }
 
-pub(super) fn test(options: &TestOptions) -> Result<()> {
-    let mut script = Script::read(&options.script.file)?;
-    let mut job = script.plan(options.script.name.as_deref())?;
-    script.compile(&mut job)?;
-    let dataflow = job.operators.dataflow.clone();
-    let dataflow = dataflow.ok_or_else(|| format!("{}: `test` takes a dataflow", script.file))?;
+pub(super) fn test(
+    options: &TestOptions,
+    job: Job,
+    dataflow: &flow_dataflow::Dataflow,
+) -> Result<()> {
     let topic = |id: &str| {
         dataflow.topic(id).ok_or_else(|| {
             format!(
@@ -220,15 +179,13 @@ pub(super) fn test(options: &TestOptions) -> Result<()> {
             )
         })
     };
-    let policy = options.operators.policy();
-    job.operators.load(&job.name, policy, options.memory)?;
     let mut engine = Engine::new(Arc::clone(&job.plan), Arc::new(EmptyStore), 1, 0)?;
     job.operators
         .start(&mut engine, &job.plan, Arc::new(EmptyStore))?;
     let mut simulation = Simulation {
         plan: job.plan,
         engine,
-        now_ms: clock::now_ms(),
+        now_ms: options.now_ms(),
         written: BTreeMap::new(),
         states: BTreeMap::new(),
     };

@@ -1,0 +1,332 @@
+//! Reads the records of a CSV or JSON file, as editors and spreadsheets save them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value as Json;
+use serde_json::value::RawValue;
+
+/// A value whose type is not known yet.
+pub(super) enum Cell {
+    /// A field of CSV.
+    Text(String),
+    /// It stays text, so that a decimal keeps all its digits.
+    Json(Box<RawValue>),
+}
+
+/// The named values that start on one line. NULL in CSV is left out.
+pub(super) struct Record {
+    pub(super) line: usize,
+    pub(super) cells: BTreeMap<String, Cell>,
+}
+
+/// The contents of a file.
+#[derive(Default)]
+pub(super) struct Fixture {
+    pub(super) file: String,
+    /// The names of the columns, in their order.
+    pub(super) names: Vec<String>,
+    pub(super) records: Vec<Record>,
+    /// The delimiter, if it is CSV.
+    pub(super) delimiter: Option<u8>,
+}
+
+/// A line, and what is wrong with it.
+type Fault = (usize, String);
+
+/// Returns the first field of text that ends with a line end, and the rest from its delimiter on. The
+/// field is `None` if it is NULL, which the crate `csv` cannot tell from `""`. An open quote gives nothing.
+fn field(text: &str, delimiter: char) -> Option<(Option<String>, &str)> {
+    let Some(mut rest) = text.trim_start_matches(' ').strip_prefix('"') else {
+        let (value, rest) = text.split_at(text.find([delimiter, '\n'])?);
+        return Some((
+            Some(value.trim().to_owned())
+                .filter(|it| !["", "NULL", "null", r"\N"].contains(&&**it)),
+            rest,
+        ));
+    };
+    let mut value = String::new();
+    loop {
+        let (part, after) = rest.split_once('"')?;
+        value += part;
+        let Some(more) = after.strip_prefix('"') else {
+            let (tail, rest) = after.split_at(after.find([delimiter, '\n'])?);
+            return Some((Some(value + tail.trim_end()), rest));
+        };
+        value.push('"');
+        rest = more;
+    }
+}
+
+/// Returns the rows that are not blank, each with its line. One with an open quote has no fields.
+fn split(mut text: &str, delimiter: u8) -> Vec<(usize, Vec<Option<String>>)> {
+    let (mut rows, mut fields, mut line, mut start) = (Vec::new(), Vec::new(), 1, text);
+    while let Some((value, rest)) = field(text, delimiter.into()) {
+        fields.push(value);
+        text = &rest[1..];
+        if rest.starts_with('\n') {
+            let (row, fields) = (
+                &start[..start.len() - text.len()],
+                std::mem::take(&mut fields),
+            );
+            rows.extend(
+                row.contains(|c: char| !c.is_whitespace() && c != char::from(delimiter))
+                    .then_some((line, fields)),
+            );
+            (line, start) = (line + row.matches('\n').count(), text);
+        }
+    }
+    rows.extend((!text.is_empty()).then(|| (line, Vec::new())));
+    rows
+}
+
+impl Fixture {
+    /// Tells the format by the first character. Lines end with `\n`.
+    pub(super) fn parse(file: String, text: &str) -> Result<Self, String> {
+        let mut fixture = Self {
+            file,
+            ..Self::default()
+        };
+        let text = text.trim_end_matches('\u{1a}').to_owned() + "\n";
+        // Comments above the first row become empty lines.
+        let is_comment = |line: &&str| {
+            line.trim().is_empty() || line.starts_with("# ") || line.starts_with("//")
+        };
+        let comments = text.lines().take_while(is_comment).count();
+        let text =
+            "\n".repeat(comments) + text.splitn(comments + 1, '\n').last().unwrap_or_default();
+        let read = match text.trim_start().starts_with(['{', '[']) {
+            true => fixture.read_json(&text),
+            false => fixture.read_csv(&text),
+        };
+        read.map_err(|(line, cause)| format!("{}:{line}: {cause}", fixture.file))?;
+        Ok(fixture)
+    }
+
+    fn read_json(&mut self, text: &str) -> Result<(), Fault> {
+        let invalid = |error: serde_json::Error| (error.line(), format!("invalid JSON: {error}"));
+        let (mut line, mut counted) = (1, 0);
+        for value in serde_json::Deserializer::from_str(text).into_iter::<&RawValue>() {
+            let value = value.map_err(invalid)?;
+            for object in serde_json::from_str(value.get()).unwrap_or_else(|_| vec![value]) {
+                let start = object.get().as_ptr().addr() - text.as_ptr().addr();
+                line += text[std::mem::replace(&mut counted, start)..start]
+                    .matches('\n')
+                    .count();
+                let no_object = |_| {
+                    (
+                        line,
+                        "expected an object with a member for each column".to_owned(),
+                    )
+                };
+                let ordered: serde_json::Map<_, _> =
+                    serde_json::from_str(object.get()).map_err(no_object)?;
+                for name in ordered.keys() {
+                    self.names
+                        .extend((!self.names.contains(name)).then(|| name.clone()));
+                }
+                let members: BTreeMap<_, _> =
+                    serde_json::from_str(object.get()).map_err(no_object)?;
+                let cells = members
+                    .into_iter()
+                    .map(|(name, it)| (name, Cell::Json(it)))
+                    .collect();
+                self.records.push(Record { line, cells });
+            }
+        }
+        Ok(())
+    }
+
+    fn read_csv(&mut self, text: &str) -> Result<(), Fault> {
+        let filled = |row: &(usize, Vec<Option<String>>)| row.1.iter().flatten().count();
+        let is_remark = |row: &(usize, Vec<Option<String>>)| {
+            row.1
+                .iter()
+                .flatten()
+                .take(1)
+                .any(|it| it.starts_with("sep="))
+        };
+        // The delimiter that splits the most rows wins, and among equals the last.
+        let candidates = b"|,;\t".map(|it| (it, split(text, it)));
+        let score = |it: &(u8, Vec<_>)| {
+            let mut wide =
+                it.1.iter()
+                    .filter(|row: &&(usize, Vec<_>)| row.1.len() > 1)
+                    .peekable();
+            let width = wide.peek().map(|it| it.1.len());
+            (wide.count(), width, width.is_none() && it.0 == b',')
+        };
+        let (delimiter, mut rows) = candidates.into_iter().max_by_key(score).unwrap_or_default();
+        if let Some((line, _)) = rows.last().filter(|it| it.1.is_empty()) {
+            return Err((*line, "a quote is not closed".to_owned()));
+        }
+        // A title above the header has one field.
+        let header = rows.iter().position(|it| filled(it) > 1 && !is_remark(it));
+        let header =
+            header.filter(|at| rows[*at..].iter().all(|it| it.1.len() > 1) || rows[0].1.len() > 1);
+        let start = header
+            .or_else(|| rows.iter().position(|it| !is_remark(it)))
+            .unwrap_or(0);
+        let mut rows = rows.drain(start..);
+        let Some((line, header)) = rows.next() else {
+            return Ok(());
+        };
+
+        let header = Vec::from_iter(
+            header
+                .iter()
+                .map(|it| it.as_deref().unwrap_or_default().trim()),
+        );
+        self.names = header
+            .iter()
+            .filter(|it| !it.is_empty())
+            .map(|it| (*it).to_owned())
+            .collect();
+        self.delimiter = Some(delimiter);
+        let mut seen = BTreeSet::new();
+        if let Some(name) = self.names.iter().find(|it| !seen.insert(*it)) {
+            return Err((
+                line,
+                format!("the header has `{name}` twice; the first row must name the columns"),
+            ));
+        }
+        let width = header
+            .iter()
+            .rposition(|it| !it.is_empty())
+            .map_or(0, |at| at + 1);
+        for (line, fields) in rows {
+            if fields.len() < width || fields[width..].iter().any(Option::is_some) {
+                return Err((
+                    line,
+                    format!(
+                        "the row has {} fields, but the header has {width}",
+                        fields.len()
+                    ),
+                ));
+            } else if width > 1 && fields.iter().flatten().eq(&self.names) {
+                continue;
+            }
+            let cells = header.iter().zip(fields).filter(|it| !it.0.is_empty());
+            let cells =
+                cells.filter_map(|(name, text)| Some(((*name).to_owned(), Cell::Text(text?))));
+            self.records.push(Record {
+                line,
+                cells: cells.collect(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns a number with a decimal point. In `1,234` the comma could also separate thousands.
+    pub(super) fn number(&self, text: &str) -> String {
+        match text.split_once(',') {
+            Some((whole, places))
+                if self.delimiter.is_some()
+                    && (places.len() != 3 || whole.trim_start_matches('-') == "0") =>
+            {
+                format!("{whole}.{places}")
+            }
+            _ => text.to_owned(),
+        }
+    }
+
+    /// Returns the records as JSON, from which types are inferred. `spelling` gives the names of CSV.
+    pub(super) fn examples<'a>(
+        &'a self,
+        spelling: impl Fn(&str) -> String + 'a,
+    ) -> impl Iterator<Item = Json> + 'a {
+        let names = Vec::from_iter(self.names.iter().map(|it| {
+            if self.delimiter.is_some() {
+                spelling(it)
+            } else {
+                it.clone()
+            }
+        }));
+        let header = Json::from_iter(names.iter().map(|it| (it, Json::Null)));
+        let example = |cell: &Cell| match cell {
+            Cell::Json(raw) => serde_json::from_str(raw.get()).unwrap_or_default(),
+            Cell::Text(text) if text.is_empty() => Json::Null,
+            Cell::Text(text) => match serde_json::from_str(&self.number(text).to_lowercase()) {
+                Ok(scalar @ (Json::Number(_) | Json::Bool(_))) => scalar,
+                _ => text.as_str().into(),
+            },
+        };
+        let records = self.records.iter().map(move |record| {
+            let cells = self
+                .names
+                .iter()
+                .map(|it| record.cells.get(it).map_or(Json::Null, example));
+            Json::from_iter(names.iter().zip(cells))
+        });
+        [header].into_iter().chain(records)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> Result<String, String> {
+        let fixture = Fixture::parse("f".to_owned(), text)?;
+        Ok(Json::from_iter(fixture.examples(str::to_owned).skip(1)).to_string())
+    }
+
+    const SAVED: [&str; 7] = [
+        "a,n\n\"x, y\",1.5\nz,",
+        "sep=;\na;n\nx, y;1,5\n;\nz;NULL\n",
+        "Sales,,\n\n a , n,\n \"x, y\" , 1.5,\na,n,\nz,\\N,\n",
+        "a\tn\nx, y\t1.5\nz\t\n",
+        ",a,n\n0,\"x, y\",1.5\n1,z,\n",
+        "// Sales\n{\"a\":\"x, y\",\"n\":1.5}\n\n{\"a\":\"z\"}",
+        "[{\"a\":\"x, y\",\n\"n\":1.5},\n{\"a\":\"z\",\"n\":null}]",
+    ];
+
+    #[test]
+    fn each_way_to_save_a_table_gives_its_rows() {
+        for text in SAVED {
+            assert_eq!(
+                read(text).unwrap(),
+                r#"[{"a":"x, y","n":1.5},{"a":"z","n":null}]"#,
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_damaged_file_is_refused_with_its_line() {
+        for (text, start) in [
+            ("a,n\n\nx,1,2\n", "f:3: the row has 3"),
+            ("a,n\nx,1\n\"y,2\nz,3\n", "f:3: a quote"),
+            ("a,a\n", "f:1: the header"),
+            ("{}\n\n7", "f:3: expected an object"),
+            ("{}\n{a}", "f:2: invalid JSON"),
+        ] {
+            assert!(
+                read(text).unwrap_err().starts_with(start),
+                "{:?}",
+                read(text)
+            );
+        }
+    }
+
+    #[test]
+    fn mutated_files_give_records_or_an_error() {
+        let (mut rng, alphabet) = (
+            fastrand::Rng::with_seed(1),
+            Vec::from_iter("\"\n ,;\t|{}[]é\u{feff}1".chars()),
+        );
+        for text in SAVED.iter().cycle().take(5000) {
+            let mutated = text.chars().map(|it| {
+                if rng.u8(..6) == 0 {
+                    alphabet[rng.usize(..alphabet.len())]
+                } else {
+                    it
+                }
+            });
+            assert!(
+                read(&String::from_iter(mutated))
+                    .err()
+                    .is_none_or(|it| it.starts_with("f:"))
+            );
+        }
+    }
+}
