@@ -1,9 +1,8 @@
 //! Finds the inputs of a job that their own jobs have computed again, in new topics.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flow_state::Result;
+use flow_state::{Error, Result};
 use thalweg_client::Client;
 
 use crate::catalog;
@@ -13,29 +12,34 @@ use crate::state::lineage::{Lineage, Origins};
 /// Makes such inputs start at their first records, and returns whether there are any. A table's new
 /// topic has all its rows, so the records of the old one are no loss.
 pub(super) async fn start_anew(lineage: &mut Lineage, client: &Arc<Client>) -> Result<bool> {
-    let (_, tables) = catalog::readable(client).await?;
-    let mut actual_ids = BTreeMap::<String, String>::new();
-    for topic in client.metadata(None, false).await?.topics {
-        let name = topic.name.map(String::from).unwrap_or_default();
-        actual_ids.insert(name, topic.topic_id.to_string());
-    }
-    let results = tables
-        .iter()
-        .filter(|it| !it.is_standalone)
-        .map(|it| &it.published);
-    let mut ids =
-        BTreeMap::from_iter(results.filter_map(|it| it.topic().zip(it.own_topic_id.as_ref())));
-    // Any producer can have stored a definition, so only the brokers know whether a topic is new.
-    ids.retain(|topic, id| actual_ids.get(*topic) == Some(*id));
-    let mut has_any = false;
+    let (mut tables, mut has_any) = (None, false);
     for source in lineage.sources.values_mut().filter(|it| it.index.is_some()) {
-        let id = match Vec::from_iter(source.names())[..] {
-            [topic] => ids.get(topic).copied(),
-            _ => None,
+        let name = match Vec::from_iter(source.names())[..] {
+            [topic] => topic.to_owned(),
+            _ => continue,
         };
-        if let (Some(id), Origins::Known(origins)) = (id, &mut source.origins)
-            && origins.values().any(|it| it.topic_id != *id)
-        {
+        let Origins::Known(origins) = &mut source.origins else {
+            continue;
+        };
+        // Any producer can have stored a definition, so only the brokers know whether a topic is new.
+        let id = match client.find_topic(&name).await.map_err(Error::from) {
+            Ok(Some(topic)) => topic.id.to_string(),
+            // The source may be in another cluster, or be no topic at all.
+            Ok(None) | Err(Error::Failed(_)) => continue,
+            Err(error) => return Err(error),
+        };
+        if origins.values().all(|it| it.topic_id == id) {
+            continue;
+        }
+        if tables.is_none() {
+            tables = Some(catalog::readable(client).await?.1);
+        }
+        let mut results = tables
+            .iter()
+            .flatten()
+            .filter(|it| !it.is_standalone)
+            .map(|it| &it.published);
+        if results.any(|it| it.topic() == Some(&name) && it.own_topic_id.as_ref() == Some(&id)) {
             origins.clear();
             has_any = true;
         }

@@ -5,6 +5,7 @@ use flow_model::Changelog;
 use flow_plan::{Column, Source, Table};
 use flow_runtime::job::Job;
 use flow_runtime::script::Script;
+use flow_runtime::state::compacted::CompactedMap;
 use flow_state::Result;
 use flow_state::cluster::ClusterConfig;
 use flow_state::names::jobs_topic;
@@ -58,6 +59,47 @@ fn lost_columns<'a>(
         }
     }
     lost
+}
+
+/// Refuses a view that would read its own rows through other views. They would never settle, and each
+/// would make the next one start over.
+pub(super) fn check_cycle(
+    jobs: &CompactedMap,
+    cluster: &ClusterConfig,
+    job: &Job,
+) -> Result<(), String> {
+    let output = |job: &Job| {
+        job.is_view().then(|| {
+            job.plan.sinks[0]
+                .table
+                .options
+                .get("topic")
+                .map(str::to_owned)
+        })?
+    };
+    let (mut unvisited, inputs) = (Vec::from_iter(output(job)), job.input_topics(cluster));
+    let others = jobs
+        .keys()
+        .filter(|name| job.is_view() && **name != job.name);
+    let mut others =
+        Vec::from_iter(others.filter_map(|name| Some((name, jobs.get::<Deployment>(name).ok()??))));
+    while let Some(topic) = unvisited.pop() {
+        if inputs.contains(&topic) {
+            return Err(format!(
+                "it would read `{topic}`, which is computed from its own table; choose another name"
+            ));
+        }
+        others.retain(|(name, deployment)| {
+            let reader = deployment
+                .mentions(&topic)
+                .then(|| deployment.script.plan_again(name).ok())
+                .flatten();
+            let reader = reader.filter(|it| it.input_topics(cluster).contains(&topic));
+            unvisited.extend(reader.as_ref().and_then(output));
+            reader.is_none()
+        });
+    }
+    Ok(())
 }
 
 /// The jobs that a change concerns.
@@ -118,15 +160,6 @@ impl Dependents {
                 }
             };
             for (reader, deployment) in others.extract_if(.., |it| objection(&it.0).is_some()) {
-                // Each view of a cycle would make the next one start over, without end.
-                let (inputs, sinks) = (job.input_topics(cluster), reader.plan.sinks.iter());
-                let mut outputs = sinks.filter_map(|it| it.table.options.get("topic"));
-                if starts_over && let Some(topic) = outputs.find(|it| inputs.contains(*it)) {
-                    found.obstacle = Some(format!(
-                        "it would read `{topic}`, which is computed from its own table; choose another name"
-                    ));
-                    return Ok(found);
-                }
                 let script = deployment
                     .script
                     .with_inputs_of(&reader, &writer, cluster)?;

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use flow_runtime::catalog::LiveCatalog;
 use flow_runtime::change::{ChangeFlags, UpgradeStatus, has_replaced_input};
-use flow_runtime::job::{Environment, Job, JobStatus};
+use flow_runtime::job::{Environment, Job, JobStatus, Phase};
 use flow_runtime::runner::STACK_BYTES;
+use flow_runtime::script::Trouble;
 use flow_runtime::state::changelog;
 use flow_state::names::jobs_topic;
 use flow_state::{Error, Result, clock};
@@ -43,8 +44,7 @@ pub(super) struct Follower {
 
 /// Follows the inputs of one revision of a view, until it is dropped.
 pub(super) struct Following {
-    /// The view's error, and the number of records that it has left out.
-    trouble: watch::Sender<(Option<String>, u64)>,
+    trouble: watch::Sender<Option<Trouble>>,
     obstacle: watch::Receiver<Option<String>>,
     /// Whether this revision differs from the previous one only in its inputs.
     has_new_inputs: bool,
@@ -53,12 +53,22 @@ pub(super) struct Following {
 
 impl Following {
     pub(super) fn note(&self, status: &JobStatus, upgrade: Option<&UpgradeStatus>) {
-        let error = upgrade
-            .and_then(|it| it.error.clone())
-            .or_else(|| status.error.clone());
-        let now = (error, status.sources.iter().map(|it| it.dead_letters).sum());
-        self.trouble
-            .send_if_modified(|it| std::mem::replace(it, now).0 != it.0);
+        let set_aside = status.sources.iter().map(|it| it.dead_letters).sum();
+        let now = match (
+            upgrade.and_then(|it| it.error.as_ref()),
+            &status.error,
+            status.phase,
+        ) {
+            (Some(error), ..) | (None, Some(error), Phase::Running | Phase::Failed) => {
+                Some(Trouble::Failure(error.clone()))
+            }
+            (None, Some(_), _) => Some(Trouble::Outage),
+            (None, None, _) => (set_aside > 0).then_some(Trouble::DeadLetters(set_aside)),
+        };
+        // Further dead letters wait for the next interval.
+        self.trouble.send_if_modified(|it| {
+            std::mem::replace(it, now) != *it && !matches!(it, Some(Trouble::DeadLetters(_)))
+        });
     }
 
     /// Whether the version that runs was planned for other inputs.
@@ -91,7 +101,7 @@ impl Follower {
         inputs: &[String],
     ) -> Following {
         let ((trouble, troubles), (obstacles, obstacle)) =
-            (watch::channel((None, 0)), watch::channel(None));
+            (watch::channel(None), watch::channel(None));
         let view = View {
             follower: Arc::clone(self),
             job: job.clone(),
@@ -136,9 +146,8 @@ struct View {
 }
 
 impl View {
-    async fn follow(self: Arc<Self>, mut troubles: watch::Receiver<(Option<String>, u64)>) {
-        let (mut checked, mut pause, mut retry_at) =
-            (None::<(_, _, _)>, PAUSE_MIN, None::<Instant>);
+    async fn follow(self: Arc<Self>, mut troubles: watch::Receiver<Option<Trouble>>) {
+        let (mut checked, mut pause, mut retry_at) = (None::<(_, _)>, PAUSE_MIN, None::<Instant>);
         let is_captured = |topic: &String| {
             self.job
                 .definitions()
@@ -152,13 +161,13 @@ impl View {
             });
             let _ = timeout(wait, troubles.changed()).await;
             let definitions = self.follower.definitions(&self.inputs).await;
-            let (error, set_aside) = troubles.borrow_and_update().clone();
+            let trouble = troubles.borrow_and_update().clone();
             let lacks_definition = self
                 .inputs
                 .iter()
                 .zip(&definitions)
                 .any(|it| is_captured(it.0) && it.1.is_none());
-            let now = Some((definitions, error.clone(), set_aside));
+            let now = Some((definitions, trouble.clone()));
             if now != checked {
                 awaits_records = checked.is_some() && self.inputs.iter().any(is_captured);
                 (checked, pause) = (now, PAUSE_MIN);
@@ -166,11 +175,9 @@ impl View {
                 continue;
             }
 
-            let result = self
-                .check(error.clone().or((set_aside > 0).then(String::new)))
-                .await;
-            let is_settled =
-                result.is_ok() && error.is_none() && !(awaits_records && pause < PAUSE_MAX);
+            let is_running = matches!(trouble, None | Some(Trouble::DeadLetters(_)));
+            let result = self.check(trouble).await;
+            let is_settled = result.is_ok() && is_running && !(awaits_records && pause < PAUSE_MAX);
             match result {
                 Ok(()) => drop(self.obstacles.send_replace(None)),
                 Err(Error::Failed(cause)) => {
@@ -193,7 +200,7 @@ impl View {
     }
 
     /// Planning blocks, and needs a large stack.
-    async fn check(self: &Arc<Self>, error: Option<String>) -> Result<()> {
+    async fn check(self: &Arc<Self>, trouble: Option<Trouble>) -> Result<()> {
         let _turn = self.follower.turn.lock().await;
         let (view, (sender, result)) = (Arc::clone(self), oneshot::channel());
         let run = move || {
@@ -201,7 +208,7 @@ impl View {
                 sender.send(
                     view.follower
                         .runtime
-                        .block_on(view.redeploy(error.as_deref())),
+                        .block_on(view.redeploy(trouble.as_ref())),
                 ),
             )
         };
@@ -215,7 +222,7 @@ impl View {
     }
 
     /// Deploys the view for its current inputs, if it needs that. A failure says why it cannot be.
-    async fn redeploy(&self, error: Option<&str>) -> Result<()> {
+    async fn redeploy(&self, trouble: Option<&Trouble>) -> Result<()> {
         let (
             Follower {
                 client, catalog, ..
@@ -231,7 +238,7 @@ impl View {
         let is_replaced = has_replaced_input(client, name).await.map_err(unknown)?;
         let changed = deployed
             .script
-            .with_current_inputs(&self.job, catalog, error)
+            .with_current_inputs(&self.job, catalog, trouble)
             .map_err(unknown)?;
         let will_start_over = deployed.starts_over
             && stored

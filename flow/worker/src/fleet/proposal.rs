@@ -11,7 +11,7 @@ use flow_state::cluster::ClusterConfig;
 use flow_state::names::jobs_topic;
 use flow_state::{Result, clock, secrets};
 
-use super::dependents::Dependents;
+use super::dependents::{Dependents, check_cycle};
 use super::registry::{DeployedPlan, Deployment, Registry};
 use super::requests::{Work, ask};
 
@@ -45,7 +45,10 @@ impl Proposal {
         reset: bool,
     ) -> Result<Self> {
         let (client, name, flags) = (&registry.client, &job.name, &job.change);
-        let deployed: Option<Deployment> = registry.read(jobs_topic()).await?.get(name)?;
+        let jobs = registry.read(jobs_topic()).await?;
+        check_cycle(&jobs, cluster, job)
+            .map_err(|cause| format!("cannot deploy job '{name}': {cause}"))?;
+        let deployed: Option<Deployment> = jobs.get(name)?;
         let (mut job, mut previous, mut is_unchanged) = (job.clone(), None, false);
         let mut has_lineage = true;
         if let Some(deployed) = deployed.as_ref().filter(|_| !reset) {

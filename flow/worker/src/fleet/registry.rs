@@ -30,6 +30,8 @@ pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 const REPORT_AGE_MS_MAX: i64 = 15_000;
 /// How long a command waits for a worker to stop or start a job.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+/// A worker that starts a revision reports it within about this time after its deployment.
+const FIRST_REPORT_MS: u64 = 2000;
 /// Also the largest script.
 const SEGMENT_BYTES: usize = 8 << 20;
 /// Scripts can hold passwords, so one that is deleted or replaced is compacted away after an hour.
@@ -99,6 +101,17 @@ pub(crate) struct DeployedPlan {
 }
 
 impl Deployment {
+    /// Whether the job may use a table or topic of this name, as far as its text tells.
+    pub(crate) fn mentions(&self, name: &str) -> bool {
+        let mut texts = self
+            .script
+            .bundle
+            .tables
+            .values()
+            .chain([&self.script.text]);
+        texts.any(|text| text.contains(name) || text.contains("topic-pattern"))
+    }
+
     /// Returns the previous script if the `stored` state is still its own.
     pub(crate) fn pending_predecessor(&self, stored: Option<&Manifest>) -> Option<&Script> {
         self.previous
@@ -320,7 +333,8 @@ impl Registry {
 
     /// Pauses a job and waits until no worker reports that it runs.
     pub(crate) async fn stop(&mut self, name: &str, deployment: Deployment) -> Result<()> {
-        if !deployment.is_paused {
+        let (revision, was_running) = (deployment.revision, !deployment.is_paused);
+        if was_running {
             let paused = Deployment {
                 is_paused: true,
                 ..deployment
@@ -329,16 +343,24 @@ impl Registry {
         }
         let started = clock::now();
         let mut reports = self.read(status_topic()).await?;
-        while let Some(report) = reports.get(name)?.filter(Report::is_active) {
-            if started.elapsed() > STOP_TIMEOUT {
-                return Err(format!("job '{name}' is marked as paused, but worker '{}' has not stopped it within {STOP_TIMEOUT:?}", report.worker).into());
+        loop {
+            let report: Option<Report> = reports.get(name)?;
+            // The end of an earlier revision says nothing about a task that has just started.
+            let may_be_starting = was_running
+                && report.as_ref().is_none_or(|it| it.revision != revision)
+                && clock::now_ms().abs_diff(revision) < FIRST_REPORT_MS;
+            match report.filter(Report::is_active) {
+                None if !may_be_starting => return Ok(()),
+                Some(report) if started.elapsed() > STOP_TIMEOUT => {
+                    return Err(format!("job '{name}' is marked as paused, but worker '{}' has not stopped it within {STOP_TIMEOUT:?}", report.worker).into());
+                }
+                Some(_) | None => {}
             }
-            tokio::time::timeout(REPORT_INTERVAL, reports.advance())
+            tokio::time::timeout(REPORT_INTERVAL / 4, reports.advance())
                 .await
                 .ok()
                 .transpose()?;
         }
-        Ok(())
     }
 
     /// Stops and removes a job if it is deployed, and deletes its state unless that is kept.

@@ -1,7 +1,7 @@
 //! A worker runs the deployed jobs that the group assigns to it, follows others, and reports on
 //! them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::catch_unwind;
 use std::path::Path;
 use std::sync::Arc;
@@ -36,8 +36,6 @@ const IDLE_TICK: Duration = Duration::from_millis(500);
 /// The pause before a failed job runs again. By then a worker that was fenced has learned that the
 /// job is no longer its own.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
-/// How long a deleted job may take to close its store. After that the store stays until a restart.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the tables without a running job are checked.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Reports that wait for the brokers. When the queue is full, a job is reported later.
@@ -227,17 +225,26 @@ async fn follow(
     mut snapshots: watch::Receiver<Snapshot>,
     state_directory: &Path,
 ) -> Error {
+    let mut deleted = BTreeSet::new();
     loop {
         server.update(&jobs);
-        for name in std::mem::take(&mut jobs.removed) {
-            // `delete` waits neither for a standby nor for a task that has not reported yet.
-            let is_closed = |now: &Snapshot| {
-                now.jobs.iter().all(|it| it.0 != name) && now.standbys.iter().all(|it| it.0 != name)
-            };
-            drop(timeout(CLOSE_TIMEOUT, snapshots.wait_for(is_closed)).await);
+        deleted.extend(std::mem::take(&mut jobs.removed));
+        // `delete` waits neither for a standby nor for a task that has not reported yet.
+        let is_closed = |now: &Snapshot, name: &String| {
+            now.jobs.iter().all(|it| it.0 != *name) && now.standbys.iter().all(|it| it.0 != *name)
+        };
+        // A job that was deployed again finds out itself that the store is not its own.
+        deleted.retain(|name| !deployments.borrow().contains_key(name));
+        let closed =
+            Vec::from_iter(deleted.extract_if(.., |it| is_closed(&snapshots.borrow(), it)));
+        for name in closed {
             remove_local_state(state_directory, &name).await;
         }
-        match jobs.advance().await {
+        let advanced = tokio::select! {
+            advanced = jobs.advance() => advanced,
+            _ = snapshots.wait_for(|now| deleted.iter().any(|it| is_closed(now, it))) => continue,
+        };
+        match advanced {
             Ok(_) => publish(&jobs, deployments, runnable),
             Err(Error::Interrupted(cause)) => {
                 tracing::warn!("cannot read topic '{}', retrying: {cause}", jobs_topic());
@@ -355,6 +362,7 @@ impl Worker {
             if self.assigned.jobs.contains(name) {
                 let task = Task::start(name, deployment, environment, store, &self.follower);
                 self.tasks.insert(name.clone(), task);
+                crate::container::check_budget(environment.memory.operator(), self.tasks.len());
             } else if let Some(role) = self.assigned.followed.get(name) {
                 // If the promotion was revoked, the new standby opens this store again.
                 drop(store);
@@ -464,7 +472,16 @@ impl Task {
         let has_ended = running.has_ended();
         // The status of the previous version must not pass for that of the new one.
         let upgrade = running.upgrade();
-        self.status = running.status();
+        let status = running.status();
+        // Commands take the report of a job's end to mean that its store is closed.
+        if has_ended
+            || matches!(
+                status.phase,
+                Phase::Starting | Phase::Restoring | Phase::Running
+            )
+        {
+            self.status = status;
+        }
         self.warnings = running.warnings();
         self.caveats = running.caveats();
         self.upgrade = running.upgrade().or(upgrade);
