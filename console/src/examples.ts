@@ -1,6 +1,10 @@
 // Example statements, written for a topic of this cluster.
 
-import type { CatalogTable } from "./catalog";
+import { type CatalogTable, TOPICS } from "./catalog";
+import { quoted, rowsOf } from "./sql";
+
+/** Each table that is tried costs a query. */
+const TRIED_MAX = 8;
 
 /** Names as SQL. */
 interface Names {
@@ -23,6 +27,17 @@ export const EXAMPLES: Record<string, (names: Names) => string> = {
     `-- It runs until you cancel it.\nCREATE TABLE dice (pips INT) WITH (\n  'connector' = 'datagen', 'rows-per-second' = '2',\n  'fields.pips.min' = '1', 'fields.pips.max' = '6'\n);\nSELECT pips, COUNT(*) AS throws FROM dice GROUP BY pips;`,
 };
 
+/** Prefers a topic to a table of `CREATE TABLE`, and one with records to an empty one. */
+export async function tableWithRows(tables: CatalogTable[]): Promise<CatalogTable | undefined> {
+  const own = tables.filter(({ name, path }) => path.length === 1 && !name.startsWith("_"));
+  const candidates = [TOPICS, "public"].flatMap((wanted) => own.filter(({ schema }) => schema === wanted));
+  for (const table of candidates.slice(0, TRIED_MAX)) {
+    const rows = await rowsOf(`SELECT _offset FROM ${TOPICS}.${quoted(table.name)} LIMIT 1`).catch(() => []);
+    if (rows.length > 0) return table;
+  }
+  return candidates[0];
+}
+
 /** Without a topic, the names are made up. */
 export async function namesFor(
   topic: CatalogTable | undefined,
@@ -37,7 +52,7 @@ export async function namesFor(
     own.find(({ type }) => /INT\b/.test(type) && !type.includes("<"));
   return {
     table: identifier(...(topic?.path ?? ["orders"])),
-    column: identifier(column?.name ?? "_key"),
+    column: identifier(column?.name ?? (topic?.schema === TOPICS ? "_key" : "_partition")),
     result: identifier(`${topic?.name ?? "orders"}_totals`),
   };
 }

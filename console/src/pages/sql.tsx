@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 import type { HttpError, Position } from "../api";
-import { type CatalogTable, loadCatalog, TOPICS } from "../catalog";
+import { type CatalogTable, loadCatalog } from "../catalog";
 import { Catalog } from "../components/catalog";
 import { Deploy } from "../components/deploy";
 import { History, remember } from "../components/history";
@@ -11,7 +11,7 @@ import { Alert, Header } from "../components/page";
 import { PoolChoice } from "../components/pool";
 import { Results, RunState } from "../components/results";
 import type { Editor } from "../editor";
-import { EXAMPLES, namesFor } from "../examples";
+import { EXAMPLES, namesFor, tableWithRows } from "../examples";
 import { duration } from "../format";
 import { setParameters, useRoute } from "../route";
 import { useSql } from "../sql";
@@ -126,9 +126,8 @@ export function SqlPage(): VNode {
     editor?.setText(text);
   };
   const showExample = async (write: (typeof EXAMPLES)[string]): Promise<void> => {
-    const isOwn = ({ schema, name, path }: CatalogTable): boolean =>
-      schema === TOPICS && path.length === 1 && !name.startsWith("_");
-    const names = await namesFor(opened ?? tables.current.find(isOwn), (await import("../editor")).identifier);
+    const table = opened ?? (await tableWithRows(tables.current));
+    const names = await namesFor(table, (await import("../editor")).identifier);
     replaceText(write(names));
   };
   const refused = (refusal: HttpError): void => {
