@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::mpsc;
 
 /// Table options. Reading one marks it, so that those that no connector or format knows can be
 /// reported.
 #[derive(Default)]
-pub struct Options(BTreeMap<String, (String, AtomicBool)>);
+pub struct Options(
+    BTreeMap<String, (String, AtomicBool)>,
+    Option<mpsc::Sender<String>>,
+);
 
 impl Options {
     /// Adds or replaces an option.
@@ -17,7 +21,10 @@ impl Options {
 
     /// The value of `key`.
     pub fn get(&self, key: &str) -> Option<&str> {
-        let (value, read) = self.0.get(key)?;
+        let Some((value, read)) = self.0.get(key) else {
+            self.1.as_ref()?.send(key.to_owned()).ok();
+            return None;
+        };
         read.store(true, Relaxed);
         Some(value)
     }
@@ -59,6 +66,14 @@ impl Options {
         self.0
             .iter()
             .map(|(key, (value, _))| (key.as_str(), value.as_str()))
+    }
+
+    /// Returns a channel that gets each key which is looked up from now on, and is not set.
+    #[doc(hidden)]
+    pub fn report_missing(&mut self) -> mpsc::Receiver<String> {
+        let (sender, receiver) = mpsc::channel();
+        self.1 = Some(sender);
+        receiver
     }
 
     /// The keys that were never read.

@@ -15,7 +15,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ServerConfig, crypto};
 
-use crate::{Authenticator, Writer};
+use crate::{Authenticator, Interpreter};
 
 /// What the listeners require of clients. By default, nothing.
 #[derive(Clone, Default)]
@@ -23,18 +23,18 @@ pub struct Access {
     pub(crate) tls: Option<TlsAcceptor>,
     pub(crate) users: Option<Arc<Users>>,
     pub(crate) accounts: Option<Arc<dyn Authenticator>>,
-    pub(crate) writer: Option<Arc<dyn Writer>>,
+    pub(crate) interpreter: Option<Arc<dyn Interpreter>>,
 }
 
 impl Access {
-    /// Lets the clients of the PostgreSQL listener write.
+    /// Lets the clients of the PostgreSQL listener run more than plain queries.
     #[doc(hidden)]
-    pub fn allow_writes(&mut self, writer: Arc<dyn Writer>) {
-        self.writer = Some(writer);
+    pub fn interpret_with(&mut self, interpreter: Arc<dyn Interpreter>) {
+        self.interpreter = Some(interpreter);
     }
 
     /// Requires a user that `accounts` signs in. Its account replaces the listener's engine and
-    /// writer.
+    /// interpreter.
     #[doc(hidden)]
     pub fn require_accounts(&mut self, accounts: Arc<dyn Authenticator>) {
         self.accounts = Some(accounts);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use crate::{Engine, Writer};
+use crate::{Engine, Interpreter};
 
 /// How much of a name or a cause is logged. Both can have any text of the client.
 const LOGGED_BYTES_MAX: usize = 300;
@@ -25,8 +25,8 @@ pub trait Authenticator: Send + Sync {
 pub struct Account {
     /// The engine, whose catalog has the user's tables.
     pub engine: Arc<Engine>,
-    /// `None` if the listener is read-only.
-    pub writer: Option<Arc<dyn Writer>>,
+    /// Runs what is not a plain query.
+    pub interpreter: Arc<dyn Interpreter>,
 }
 
 /// Why a login has failed. The cause is only logged.

@@ -1,6 +1,6 @@
 //! The interfaces of catalogs and tables, and the resolution of table names.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -9,7 +9,7 @@ use futures::stream::BoxStream;
 
 use crate::error::code;
 use crate::system::SystemTable;
-use crate::{Error, Predicate, Result, RowFilter};
+use crate::{Error, Predicate, Result, RowFilter, View, ViewText};
 
 pub(crate) const DATABASE: &str = "thalweg";
 /// A name in this schema is looked up in all schemas.
@@ -45,6 +45,16 @@ pub trait Catalog: Send + Sync {
     async fn notices(&self, _name: &TableName) -> Vec<String> {
         Vec::new()
     }
+    /// Returns the listed tables that a query defines.
+    #[doc(hidden)]
+    async fn views(&self) -> BTreeMap<TableName, ViewText> {
+        BTreeMap::new()
+    }
+    /// Returns the schemas and names that a listed table reads, if it is a plain view.
+    #[doc(hidden)]
+    fn inputs(&self, _name: &TableName) -> Vec<(String, String)> {
+        Vec::new()
+    }
     /// Returns the result of `SHOW JOBS`.
     #[doc(hidden)]
     async fn jobs(&self) -> Result<crate::RecordBatch> {
@@ -68,6 +78,17 @@ pub trait Table: Send + Sync {
     /// Connect.
     #[doc(hidden)]
     fn typed(&self) -> Option<Arc<dyn Table>> {
+        None
+    }
+    /// Returns the table with the metadata of its records as further columns, unless it has none or
+    /// shows them anyway.
+    #[doc(hidden)]
+    fn with_record_columns(&self) -> Option<Arc<dyn Table>> {
+        None
+    }
+    /// Returns the view that it is.
+    #[doc(hidden)]
+    fn view(&self) -> Option<&View> {
         None
     }
     /// Returns the type that a column of text has in its database, if that compares differently.

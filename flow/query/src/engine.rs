@@ -15,7 +15,7 @@ use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::prelude::{DataFrame, SQLOptions, SessionConfig, SessionContext};
 use datafusion::sql::parser::Statement as Extended;
-use datafusion::sql::sqlparser::ast::{ObjectName, Statement};
+use datafusion::sql::sqlparser::ast::{ObjectName, SetExpr, Statement};
 use flow_model::Value;
 use flow_model::Zone;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -90,7 +90,14 @@ impl Engine {
 
     /// Runs a query in a time zone.
     pub async fn query_in(&self, sql: &str, zone: Zone) -> Result<SendableRecordBatchStream> {
-        let mut statement = syntax::parse_one(sql)?;
+        self.query_parsed(syntax::parse_one(sql)?, zone).await
+    }
+
+    pub(crate) async fn query_parsed(
+        &self,
+        mut statement: Statement,
+        zone: Zone,
+    ) -> Result<SendableRecordBatchStream> {
         Settings::default().substitute(&mut statement)?;
         let zone = (zone != Zone::UTC).then(|| dialect::zone_of_job(zone));
         self.start(statement, zone.transpose()?, true).await
@@ -248,6 +255,16 @@ impl Engine {
         is_for_postgres: bool,
     ) -> Result<LogicalPlan> {
         match &statement {
+            Statement::Query(query)
+                if matches!(
+                    *query.body,
+                    SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_)
+                ) =>
+            {
+                return Err(Error::unsupported(
+                    "WITH is not supported before INSERT, UPDATE and DELETE; use a subquery",
+                ));
+            }
             Statement::Query(_) => {}
             Statement::Explain { statement, .. } if matches!(**statement, Statement::Query(_)) => {}
             Statement::ShowTables { .. } if statement.to_string() == "SHOW TABLES" => {

@@ -2,6 +2,7 @@
 
 use datafusion::arrow::error::ArrowError;
 use datafusion::error::DataFusionError;
+use datafusion::sql::sqlparser::ast::Statement;
 use datafusion::sql::sqlparser::parser::ParserError;
 
 /// The result of everything in this crate.
@@ -27,6 +28,7 @@ pub(crate) mod code {
     pub(crate) const UNDEFINED_COLUMN: &str = "42703";
     pub(crate) const UNDEFINED_FUNCTION: &str = "42883";
     pub(crate) const UNDEFINED_TABLE: &str = "42P01";
+    pub(crate) const INVALID_DEFINITION: &str = "42P17";
     pub(crate) const MEMORY: &str = "53200";
     pub(crate) const LIMIT: &str = "54000";
     pub(crate) const CANCELED: &str = "57014";
@@ -83,11 +85,38 @@ impl Error {
         texts.iter().any(|text| self.message.contains(text))
     }
 
-    pub(crate) fn read_only() -> Self {
-        Self::new(
-            code::READ_ONLY,
-            "queries are read-only: use SELECT, EXPLAIN, SHOW TABLES, SHOW JOBS or DESCRIBE. Where writing is allowed, there are also CREATE, DROP and INSERT … VALUES",
-        )
+    /// A statement is wrong, or has failed.
+    #[doc(hidden)]
+    pub fn invalid(cause: impl ToString) -> Self {
+        Self::new(code::INVALID, cause)
+    }
+
+    /// A statement does not exist here.
+    #[doc(hidden)]
+    pub fn unsupported(cause: impl ToString) -> Self {
+        Self::new(code::UNSUPPORTED, cause)
+    }
+
+    /// Whether the user lacks a right.
+    #[doc(hidden)]
+    pub fn is_denial(&self) -> bool {
+        self.code == code::PRIVILEGE
+    }
+
+    /// Names a statement that the engine does not run.
+    pub(crate) fn of_statement(statement: &Statement) -> Self {
+        let text = statement.to_string();
+        let mut words = text.split(' ');
+        let verb = words.next().unwrap_or_default();
+        Self::unsupported(match statement {
+            Statement::Copy { .. } => "COPY is not supported, except TO STDOUT in PostgreSQL clients; `thalweg produce` loads a file".to_owned(),
+            Statement::Explain { .. } => "EXPLAIN is not supported for this statement; explain its query, or use `thalweg-flow explain`".to_owned(),
+            _ if verb == "SHOW" => format!(
+                "SHOW {} is not supported; there are SHOW TABLES, SHOW JOBS, SHOW CREATE and DESCRIBE, and the tables pg_views and pg_matviews",
+                Vec::from_iter(words.take(2).take_while(|it| !["FROM", "IN", "LIKE"].contains(it))).join(" ")
+            ),
+            _ => format!("{verb} is not supported on this listener; use `thalweg-flow sql`"),
+        })
     }
 }
 

@@ -84,7 +84,7 @@ fn text_of(expr: &Expr) -> Option<String> {
 /// The visitor, with the ids and definitions of all keys as further arguments of a call.
 struct Replacer(String);
 
-fn call_of(expr: &Expr) -> Option<(String, Vec<String>)> {
+pub(crate) fn call_of(expr: &Expr) -> Option<(String, Vec<String>)> {
     match expr {
         Expr::Nested(inner) => call_of(inner),
         Expr::Function(function) if let FunctionArguments::List(list) = &function.args => {

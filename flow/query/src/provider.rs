@@ -19,19 +19,28 @@ use futures::StreamExt;
 use crate::catalog::{DEFAULT_SCHEMA, resolve};
 use crate::dialect::source_columns;
 use crate::erased::scan_without_waiting;
-use crate::{Catalog, Predicate, RowFilter, Scan, Table, Top, columns};
+use crate::{Catalog, Engine, Predicate, RowFilter, Scan, Table, Top, columns, record_columns};
 
 /// DataFusion looks these up as tables before it calls them.
 const TABLE_FUNCTIONS: [&str; 2] = ["generate_series", "range"];
 
 /// A schema of any name. DataFusion's listings cannot wait for brokers, so they are empty and
 /// `system` has the real ones.
-#[derive(Debug)]
+#[derive(Clone)]
 pub(crate) struct Namespace {
-    pub(crate) catalog: Arc<dyn Catalog>,
+    /// The engine that has the tables, and plans the views.
+    pub(crate) engine: Arc<Engine>,
+    /// Whether tables have the [metadata of their records](Table::with_record_columns).
+    pub(crate) has_record_columns: bool,
     pub(crate) schema: String,
     /// Whether a topic stands for its [typed](Table::typed) table, if it has one.
     pub(crate) prefers_typed: bool,
+}
+
+impl fmt::Debug for Namespace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.schema.fmt(f)
+    }
 }
 
 impl fmt::Debug for dyn Catalog {
@@ -53,9 +62,8 @@ impl CatalogProvider for Namespace {
 
     fn schema(&self, name: &str) -> Option<Arc<dyn SchemaProvider>> {
         Some(Arc::new(Self {
-            catalog: Arc::clone(&self.catalog),
             schema: name.to_owned(),
-            prefers_typed: self.prefers_typed,
+            ..self.clone()
         }))
     }
 }
@@ -74,10 +82,17 @@ impl SchemaProvider for Namespace {
         if self.schema == DEFAULT_SCHEMA && TABLE_FUNCTIONS.contains(&name) {
             return Ok(None);
         }
-        let table = resolve(&self.catalog, &self.schema, name).await?;
-        let table = table
-            .typed()
-            .filter(|_| self.prefers_typed)
+        let table = resolve(&self.engine.catalog, &self.schema, name).await?;
+        if let Some(view) = table.view() {
+            return Ok(Some(self.engine.provider_of_view(name, view).await?));
+        }
+        let extended = self
+            .has_record_columns
+            .then(|| record_columns::extended(&table));
+        let table = extended
+            .flatten()
+            .map(|it| it.0)
+            .or_else(|| table.typed().filter(|_| self.prefers_typed))
             .unwrap_or(table);
         let schema =
             source_columns::schema(&*table, &columns::batch(table.fields(), &[])?.schema());

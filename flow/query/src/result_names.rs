@@ -32,7 +32,7 @@ pub(crate) fn numbered(name: &str, index: usize) -> String {
 }
 
 /// The items that name the columns.
-fn items(body: &SetExpr) -> &[SelectItem] {
+pub(crate) fn items(body: &SetExpr) -> &[SelectItem] {
     match body {
         SetExpr::Select(select) => &select.projection,
         SetExpr::Query(query) => items(&query.body),

@@ -320,12 +320,15 @@ fn look_up_table(expr: &mut Expr) -> Result<()> {
     };
     let Expr::Cast {
         expr: name,
-        data_type: DataType::Regclass,
+        data_type,
         ..
     } = &**class
     else {
         return Ok(());
     };
+    if *data_type != DataType::Regclass && data_type.to_string() != "pg_catalog.regclass" {
+        return Ok(());
+    }
     let text = name.to_string();
     let is_constant = matches!(**name, Expr::Value(_)) || text.starts_with("arrow_cast($");
     if parts(target).last() == Some(&"oid") && is_constant && !text.starts_with("'pg_") {

@@ -8,7 +8,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect, PostgreSqlDialect};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Whitespace};
 
 use crate::catalog::DEFAULT_SCHEMA;
 use crate::error::code;
@@ -105,9 +105,20 @@ fn parse_as(dialect: &dyn Dialect, sql: &str) -> Result<Vec<Statement>> {
     if tokens.iter().any(|it| is_backtick(&it.token)) {
         return Err(Error::new(code::SYNTAX, "a backtick is out of place"));
     }
+    let is_hint = |token: &Token| matches!(token, Token::Whitespace(Whitespace::MultiLineComment(text)) if text.starts_with('+') && text.to_uppercase().contains("OPTIONS"));
+    if tokens.iter().any(|it| is_hint(&it.token)) {
+        return Err(Error::unsupported(
+            "an OPTIONS hint is not supported in COPY, a cursor, UPDATE, DELETE or over Arrow; filter by _offset or _timestamp",
+        ));
+    }
     // The parser would drop the precision.
     let mut words = Vec::from_iter(tokens.iter().map(|it| &it.token));
     words.retain(|it| !matches!(it, Token::Whitespace(_)));
+    if matches!(words[..], [Token::Word(verb), ..] if verb.value.eq_ignore_ascii_case("TABLE")) {
+        return Err(Error::unsupported(
+            "TABLE is not supported; write SELECT * FROM",
+        ));
+    }
     let has_precision = |words: &[&Token]| {
         matches!(words, [Token::Word(name), Token::LParen, Token::Number(..), Token::RParen, Token::SingleQuotedString(_)]
             if name.value.eq_ignore_ascii_case("interval"))

@@ -73,9 +73,15 @@ pub async fn check_new(client: &Arc<Client>, cluster: &ClusterConfig, job: &Job)
             .iter()
             .find(|it| it.is_standalone && (it.name == *name || it.name == topic))
         {
+            let kind = if other.view.is_some() {
+                "view"
+            } else {
+                "table"
+            };
             return refuse(format!(
-                "table `{}` exists and has no job; choose another name, or use DROP TABLE first",
-                other.name
+                "{kind} `{}` exists and has no job; choose another name, or use DROP {} first",
+                other.name,
+                kind.to_uppercase()
             ));
         }
         let (own, others): (Vec<_>, Vec<_>) = tables.iter().partition(|it| it.job == job.name);

@@ -1,10 +1,12 @@
 //! The statements of a session that change its cluster.
 
+use flow_model::{Field, Zone};
 use flow_plan::{Plan, Position, Table};
 
 use crate::ast::{Body, Name, Object, Query, Statement, TableDefinition};
 use crate::lines::Lines;
-use crate::{Outcome, Result, Session, fail, parse};
+use crate::parse::Parser;
+use crate::{Access, Outcome, Result, Session, fail, parse};
 
 /// A planned statement that changes the cluster.
 #[doc(hidden)]
@@ -17,6 +19,42 @@ pub enum Command {
     Insert(NewRows),
     /// `DROP` of a table that the session has not declared.
     Drop(DroppedTable),
+    /// `ALTER TABLE … ADD COLUMN`.
+    AddColumns(NewColumns),
+    /// `CREATE VIEW` of a query that needs nothing but the cluster's tables.
+    CreateView(NewView),
+    /// The text of an `UPDATE` or a `DELETE`, and the session's time zone.
+    Modify(String, Zone),
+}
+
+/// What a statement calls a relation.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum TableKind {
+    Table,
+    View,
+    MaterializedView,
+}
+
+/// Further columns of a table.
+#[doc(hidden)]
+pub struct NewColumns {
+    pub table: String,
+    pub if_exists: bool,
+    /// Each column, and whether it has `IF NOT EXISTS`.
+    pub columns: Vec<(Field, bool)>,
+}
+
+/// A query that the cluster stores under a name.
+#[doc(hidden)]
+pub struct NewView {
+    pub name: String,
+    /// The names that the statement gives to the first columns.
+    pub columns: Vec<String>,
+    pub query: String,
+    pub reads_tables: bool,
+    pub if_missing: bool,
+    pub replaces: bool,
 }
 
 /// A job that keeps one table up to date.
@@ -57,7 +95,7 @@ pub struct DroppedTable {
     pub name: String,
     pub if_exists: bool,
     pub cascades: bool,
-    pub is_view: bool,
+    pub kind: TableKind,
 }
 
 fn has_connector(table: &TableDefinition) -> bool {
@@ -104,13 +142,20 @@ impl Session<'_> {
         let Some(mut parser) = parse::statements(text)?.into_iter().next() else {
             return Ok(None);
         };
-        if !["CREATE", "DROP", "INSERT"]
+        parser.refuse_statement()?;
+        if parser.is("UPDATE") || parser.is("DELETE") {
+            return self.modification(parser.lenient(), text).map(Some);
+        } else if parser.is("ALTER TABLE") || parser.is("ALTER VIEW") {
+            return self.alteration(parser.lenient());
+        } else if parser.is("CREATE VIEW") || parser.is("CREATE OR REPLACE VIEW") {
+            return self.new_view(parser, text);
+        } else if !["CREATE", "DROP", "INSERT"]
             .iter()
             .any(|verb| parser.is(verb))
         {
             return Ok(None);
         }
-        let is_view = parser.is("_ MATERIALIZED") || parser.is("_ OR REPLACE MATERIALIZED");
+        let is_view = parser.names_materialized_view();
         let mut planner = self.planner.clone();
         let statement = match parser.lenient().statement() {
             Ok(statement) => statement,
@@ -176,9 +221,12 @@ impl Session<'_> {
             Statement::Drop {
                 name,
                 if_exists,
-                is_permanent_table: true,
+                is_permanent_table,
                 cascades,
             } if planner.is_of_cluster(&name)
+                && (is_permanent_table
+                    || (parser.is("DROP VIEW")
+                        && !(if_exists && self.will_declare_view(&name, later))))
                 && !(if_exists && is_declared_later(&name, later)) =>
             {
                 let mut name = planner.without_default_schema(name);
@@ -187,7 +235,11 @@ impl Session<'_> {
                     name: name.text,
                     if_exists,
                     cascades,
-                    is_view,
+                    kind: match (is_permanent_table, is_view) {
+                        (false, _) => TableKind::View,
+                        (true, false) => TableKind::Table,
+                        (true, true) => TableKind::MaterializedView,
+                    },
                 }))
             }
             Statement::Insert {
@@ -229,5 +281,85 @@ impl Session<'_> {
             }
             _ => None,
         })
+    }
+
+    /// Whether a script that has connectors goes on to create a view of this name.
+    fn will_declare_view(&self, view: &Name, later: &[(Position, String)]) -> bool {
+        let mut parsers = later
+            .iter()
+            .flat_map(|(_, text)| parse::statements(text).unwrap_or_default());
+        (!self.planner.names().is_empty() || with_connectors(later).next().is_some())
+            && parsers.any(|mut it| it.created_table().as_ref() == Some(&view.text))
+    }
+
+    fn modification(&self, parser: Parser, text: &str) -> Result<Command> {
+        let declared = self.planner.names();
+        if let Some(name) = declared
+            .iter()
+            .find(|name| parser.has_name(|it| it == *name))
+        {
+            return fail(
+                parser.position(),
+                format!(
+                    "UPDATE and DELETE are not supported with `{name}`, which this session has declared"
+                ),
+            );
+        }
+        Ok(Command::Modify(
+            text.to_owned(),
+            self.planner.chosen_zone().unwrap_or(Zone::UTC),
+        ))
+    }
+
+    fn alteration(&self, mut parser: Parser) -> Result<Option<Command>> {
+        let is_view = parser.eat_any(&["ALTER VIEW", "ALTER TABLE"]) == Some("ALTER VIEW");
+        let if_exists = parser.eat_any(&["IF EXISTS"]).is_some();
+        parser.eat_any(&["ONLY"]);
+        let name = self.planner.without_default_schema(parser.table_name()?);
+        let is_missing = || !matches!(self.planner.undeclared(&name, Access::Read), Ok(Some(_)));
+        if !self.planner.is_of_cluster(&name) || (if_exists && !parser.is("ADD") && is_missing()) {
+            return Ok(None);
+        } else if is_view {
+            return fail(
+                name.position,
+                "ALTER VIEW is not supported for a view of the cluster; use CREATE OR REPLACE VIEW",
+            );
+        } else if !name.qualifiers.is_empty() {
+            return fail(
+                name.position,
+                "ALTER TABLE is not supported for a topic or the table of a job",
+            );
+        }
+        Ok(Some(Command::AddColumns(NewColumns {
+            columns: parser.added_columns()?,
+            table: name.text,
+            if_exists,
+        })))
+    }
+
+    /// The query is not parsed here, because it may have whatever the engine for queries knows.
+    fn new_view(&self, mut whole: Parser, text: &str) -> Result<Option<Command>> {
+        let mut parser = whole.lenient();
+        let replaces =
+            parser.eat_any(&["CREATE VIEW", "CREATE OR REPLACE VIEW"]) != Some("CREATE VIEW");
+        let if_missing = parser.eat_any(&["IF NOT EXISTS"]).is_some();
+        let (name, columns) = parser.view_header()?;
+        let name = self.planner.without_default_schema(name);
+        let is_stored = self.planner.is_of_cluster(&name)
+            && name.qualifiers.is_empty()
+            && self.declared_table(&mut whole).is_none();
+        Ok(is_stored.then(|| {
+            Command::CreateView(NewView {
+                name: name.text,
+                columns: columns.into_iter().map(|it| it.text).collect(),
+                reads_tables: !parser.table_names().is_empty(),
+                query: Lines::new(text)
+                    .rest(parser.position())
+                    .trim_end()
+                    .to_owned(),
+                if_missing,
+                replaces,
+            })
+        }))
     }
 }

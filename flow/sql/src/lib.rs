@@ -5,6 +5,7 @@ mod catalog;
 mod command;
 mod flink_functions;
 mod lines;
+mod misspelling;
 mod parse;
 mod planner;
 mod session;
@@ -16,15 +17,25 @@ pub use catalog::{
     ROW_PER_RECORD, column_of_field, declaration, field_of_column,
 };
 #[doc(hidden)]
-pub use catalog::{DEFAULT_SCHEMA, MARKS_CHANGES, TYPED_SCHEMA, declaration_with};
+pub use catalog::{
+    DEFAULT_SCHEMA, MARKS_CHANGES, TYPED_SCHEMA, declaration_with, record_columns, view_declaration,
+};
 #[doc(hidden)]
-pub use command::{Command, DroppedTable, NewJob, NewRows, NewTable};
+pub use command::{
+    Command, DroppedTable, NewColumns, NewJob, NewRows, NewTable, NewView, TableKind,
+};
 pub use flink_functions::{Argument, BoundFunction, FlinkCall, FlinkFunction, FunctionType};
 pub use flow_expr::{BatchFunction, BatchResult};
 use flow_model::{Changelog, DataType, Field, Options, Value, Zone};
 use flow_plan::{Plan, Position, Table};
 use lines::Lines;
+#[doc(hidden)]
+pub use misspelling::suggest_option;
+#[doc(hidden)]
+pub use parse::cluster::{DefiningQuery, check_supported, defining_queries, stays_in_cluster};
 pub use parse::excerpt::Excerpt;
+#[doc(hidden)]
+pub use planner::{check_column, value_of_text};
 pub use session::{Outcome, Session};
 
 /// What is wrong or unsupported in a script, and where.

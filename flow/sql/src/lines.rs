@@ -25,6 +25,10 @@ impl<'a> Lines<'a> {
         &self.script[self.offset(range.start)..self.offset(range.end)]
     }
 
+    pub(crate) fn rest(&self, start: Position) -> &'a str {
+        &self.script[self.offset(start)..]
+    }
+
     fn offset(&self, at: Position) -> usize {
         let start = self.starts[at.line - 1];
         let before = self.script[start..].chars().take(at.column - 1);

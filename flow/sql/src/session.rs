@@ -67,38 +67,91 @@ impl<'a> Session<'a> {
         self
     }
 
+    /// Whether a statement is left to the engine for queries. The cluster is not asked.
+    #[doc(hidden)]
+    pub fn is_query(&self, statement: &str) -> bool {
+        let parsers = parse::statements(statement).unwrap_or_default();
+        parsers
+            .into_iter()
+            .next()
+            .is_none_or(|mut it| !self.plans(&mut it))
+    }
+
+    /// Returns the name in `SHOW CREATE [MATERIALIZED] VIEW`, unless the session has declared it.
+    #[doc(hidden)]
+    pub fn shown_view(&self, statement: &str) -> Option<String> {
+        let mut parser = parse::statements(statement).ok()?.first()?.lenient();
+        parser.eat_any(&["SHOW CREATE MATERIALIZED VIEW", "SHOW CREATE VIEW"])?;
+        let name = parser.table_name().ok()?;
+        (parser.finish().is_ok() && self.planner.is_of_cluster(&name)).then_some(name.text)
+    }
+
+    pub(crate) fn declared_table(&self, parser: &mut Parser) -> Option<Name> {
+        parser.declared_table(&|name| {
+            self.planner.is_declared(name) || self.planner.is_in_iceberg(name)
+        })
+    }
+
+    /// Whether a statement changes something, uses a declaration or needs a stream.
+    fn plans(&self, parser: &mut Parser) -> bool {
+        const VERBS: &str = "CREATE,DROP,ALTER,USE,SET,RESET,INSERT,UPDATE,DELETE,EXECUTE,ADD JAR,SHOW CREATE TABLE,SHOW CREATE VIEW,SHOW CREATE MATERIALIZED VIEW";
+        let is_system = |name: &Name| {
+            let first = name.qualifiers.first().unwrap_or(&name.text);
+            [
+                "pg_catalog",
+                "information_schema",
+                "pg_class",
+                "pg_constraint",
+                "pg_index",
+            ]
+            .contains(&first.as_str())
+        };
+        VERBS.split(',').any(|it| parser.is(it))
+            || (parser.is("SHOW TABLES") && !parser.is("_ _ _"))
+            || parser.refuse_statement().is_err()
+            || (self.planner.has_declarations() && self.declared_table(parser).is_some())
+            || (self.planner.cluster.catalog.is_some()
+                && parser.needs_stream()
+                && !parser.table_names().iter().any(is_system))
+    }
+
     /// Executes one of the statements that [`crate::split`] returns.
     pub fn execute(&mut self, statement: &str) -> Result<Outcome> {
         let Some(mut parser) = parse::statements(statement)?.into_iter().next() else {
             return Ok(Outcome::Done);
         };
         let (position, mut planner) = (parser.position(), self.planner.clone());
-        if parser.is("SHOW TABLES") && !parser.is("_ _ _") {
+        if !self.plans(&mut parser) {
+            return Ok(planner
+                .chosen_zone()
+                .map_or(Outcome::Undeclared, Outcome::UndeclaredInZone));
+        } else if let Some(zone) = parser.time_zone()? {
+            let setting = format!(
+                "SET 'table.local-time-zone' = {}",
+                crate::catalog::literal(&zone)
+            );
+            return self
+                .execute(&setting)
+                .or_else(|error| fail(position, error.message));
+        } else if parser.is("SHOW TABLES") {
             return Ok(Outcome::Tables(planner.names()));
         } else if parser
-            .eat_any(&["SHOW CREATE TABLE", "SHOW CREATE VIEW"])
+            .eat_any(&[
+                "SHOW CREATE TABLE",
+                "SHOW CREATE VIEW",
+                "SHOW CREATE MATERIALIZED VIEW",
+            ])
             .is_some()
         {
             return self.definition(parser.lenient());
         }
 
-        let is_flink = [
-            "CREATE", "DROP", "ALTER", "USE", "SET", "RESET", "INSERT", "EXECUTE",
-        ]
-        .iter()
-        .any(|word| parser.is(word));
-        let table =
-            parser.declared_table(&|name| planner.is_declared(name) || planner.is_in_iceberg(name));
-        let needs_stream = planner.cluster.catalog.is_some() && parser.needs_stream();
-        match &table {
-            Some(name) if parser.is("DESCRIBE") || parser.is("DESC") => {
-                return planner.describe(name);
-            }
-            None if !is_flink && !needs_stream => {
-                let zone = planner.chosen_zone();
-                return Ok(zone.map_or(Outcome::Undeclared, Outcome::UndeclaredInZone));
-            }
-            _ => {}
+        let table = self.declared_table(&mut parser);
+        if let Some(name) = table
+            .as_ref()
+            .filter(|_| parser.is("DESCRIBE") || parser.is("DESC"))
+        {
+            return planner.describe(name);
         }
 
         let explains = parser.eat_any(&["EXPLAIN PLAN FOR", "EXPLAIN"]).is_some();
@@ -159,7 +212,10 @@ impl<'a> Session<'a> {
                 )
             }
             other if explains || matches!(other, Statement::NoEffect | Statement::AddJar(_)) => {
-                fail(position, "the shell does not support this statement")
+                fail(
+                    position,
+                    "this statement is not supported outside the script of a job",
+                )
             }
             other => self.apply(planner, other, statement.trim(), position),
         }

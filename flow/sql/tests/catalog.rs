@@ -126,3 +126,55 @@ fn mutated_statements_give_a_plan_or_an_error() {
         }
     }
 }
+
+#[test]
+fn what_is_unsupported_is_named_and_no_mutation_of_it_panics() {
+    let cases = [
+        ("create unique index i on t ( k )", "CREATE UNIQUE INDEX"),
+        ("DROP SCHEMA s", "DROP SCHEMA"),
+        ("GRANT SELECT ON t TO ann", "GRANT"),
+        ("REFRESH MATERIALIZED VIEW v", "REFRESH MATERIALIZED VIEW"),
+        (
+            "ALTER TABLE t ADD COLUMN IF NOT EXISTS a INT , ADD ( b TEXT DEFAULT 'x' )",
+            "DEFAULT",
+        ),
+        ("ALTER TABLE t ADD a INT NOT NULL", "ADD"),
+        (
+            "ALTER TABLE IF EXISTS t RENAME TO u",
+            "ALTER TABLE … RENAME",
+        ),
+        ("ALTER VIEW v AS SELECT k FROM t", "ALTER VIEW"),
+        ("CREATE TABLE u ( a INT REFERENCES t )", "REFERENCES"),
+        (
+            "CREATE TABLE u ( a TEXT , CONSTRAINT c CHECK ( a > '' ) )",
+            "CHECK",
+        ),
+        (
+            "INSERT INTO t VALUES ( 1 ) ON CONFLICT DO NOTHING",
+            "ON CONFLICT",
+        ),
+        ("DROP VIEW a , b", "DROP of several tables"),
+    ];
+    let mut session = Session::new(Zone::UTC, &Cluster).with_catalog(Arc::new(Cluster));
+    let (words, mut rng) = (
+        Vec::from_iter(cases.iter().flat_map(|it| it.0.split(' '))),
+        fastrand::Rng::with_seed(1),
+    );
+    for (sql, name) in cases {
+        let message = session.command(sql, &[]).err().expect(sql).message;
+        assert!(
+            message.starts_with(&format!("{name} is not supported")),
+            "{sql}: {message}"
+        );
+        for _ in 0..200 {
+            let mutated = sql.split(' ').map(|it| {
+                if rng.u8(..5) == 0 {
+                    words[rng.usize(..words.len())]
+                } else {
+                    it
+                }
+            });
+            drop(session.command(&Vec::from_iter(mutated).join(" "), &[]));
+        }
+    }
+}

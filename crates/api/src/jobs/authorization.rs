@@ -14,7 +14,7 @@ use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 
 /// The changes that the audit log records.
-const AUDITED: [&str; 3] = ["DeployJob", "CreateTable", "DropTable"];
+const AUDITED: [&str; 4] = ["DeployJob", "CreateTable", "AlterTable", "DropTable"];
 
 /// What a worker's request for authorization starts with.
 pub(super) const REQUEST_START: &[u8] = br#"{"authorize":"#;

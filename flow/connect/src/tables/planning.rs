@@ -18,13 +18,11 @@ pub struct BuiltIn;
 
 impl flow_sql::Connectors for BuiltIn {
     fn source(&self, table: &Table) -> Result<Changelog, String> {
-        let changelog = connector_of(&table.options)?.check_source(table)?;
-        check_remaining_options(&table.options).map(|()| changelog)
+        check(table, |it| connector_of(&it.options)?.check_source(it))
     }
 
     fn sink(&self, table: &Table) -> Result<Changelog, String> {
-        let changelog = connector_of(&table.options)?.check_sink(table)?;
-        check_remaining_options(&table.options).map(|()| changelog)
+        check(table, |it| connector_of(&it.options)?.check_sink(it))
     }
 
     fn advice_for_updates(&self, table: &Table) -> &'static str {
@@ -82,6 +80,28 @@ impl flow_sql::Connectors for BuiltIn {
             .flatten()
             .any(|connector| connector.misses_writes(source, sink))
     }
+}
+
+/// Validates a table. A failed check is repeated, to learn which options its connector knows.
+fn check(
+    table: &Table,
+    by_connector: fn(&Table) -> Result<Changelog, String>,
+) -> Result<Changelog, String> {
+    let checked =
+        by_connector(table).and_then(|it| check_remaining_options(&table.options).map(|()| it));
+    checked.map_err(|cause| {
+        let mut table = table.clone();
+        let missing = table.options.report_missing();
+        let known = match by_connector(&table).map(|_| check_remaining_options(&table.options)) {
+            Ok(_) => Vec::from_iter(missing.try_iter()),
+            // The connector has not read all valid options, and may have stopped for lack of this one.
+            Err(_) => Vec::from_iter(missing.try_iter().last()),
+        };
+        let mut unread = table.options.unread().into_iter();
+        let advice =
+            unread.find_map(|it| flow_sql::suggest_option(it, known.iter().map(String::as_str)));
+        cause + &advice.unwrap_or_default()
+    })
 }
 
 fn emit_strategy(options: &Options) -> Result<&'static str, String> {

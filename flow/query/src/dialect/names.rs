@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    ExceptSelectItem, Expr, GroupByExpr, Ident, JoinConstraint, JoinOperator, ObjectName,
+    Distinct, ExceptSelectItem, Expr, GroupByExpr, Ident, JoinConstraint, JoinOperator, ObjectName,
     OrderByKind, PipeOperator, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
     TableFactor, Value, VisitMut, VisitorMut, WildcardAdditionalOptions,
 };
@@ -171,7 +171,7 @@ fn shared_column(joins: &[SharingJoin], name: &Ident) -> Option<Expr> {
     Some(call(INPUT_COLUMN, arguments))
 }
 
-fn except(names: impl IntoIterator<Item = Ident>) -> WildcardAdditionalOptions {
+pub(crate) fn except(names: impl IntoIterator<Item = Ident>) -> WildcardAdditionalOptions {
     let mut names = names.into_iter();
     WildcardAdditionalOptions {
         opt_except: names.next().map(|first_element| ExceptSelectItem {
@@ -367,7 +367,8 @@ pub(super) fn resolve_order(query: &mut Query) {
             hides(name).filter(|it| !can_repeat(it)).map(|_| text(""))
         });
 
-        if !is_hidden && !has_shared && !has_aliases {
+        let is_distinct = result.is_some() && select.distinct == Some(Distinct::Distinct);
+        if !is_hidden && !has_shared && !has_aliases && !is_distinct {
             continue;
         } else if let Some(alias) = result {
             *key = Expr::Identifier(alias.clone());

@@ -8,13 +8,13 @@ mod cursors;
 pub(crate) mod data_type;
 pub(crate) mod decode;
 pub(crate) mod encode;
+mod interpreted;
 mod numeric;
 mod prepared;
 mod retained;
 mod session;
 pub(crate) mod settings;
 mod startup;
-mod writes;
 
 use std::future::{pending, poll_fn};
 use std::io;
@@ -72,7 +72,7 @@ pub(crate) async fn serve(
     else {
         return Ok(());
     };
-    let mut session = Arc::new(Session::new(engine, access.writer.clone()));
+    let mut session = Arc::new(Session::new(engine, access.interpreter.as_deref()));
     let startup = Arc::new(Startup::new(&access, Arc::clone(&session.settings)));
     let canceler = Arc::new(DefaultCancelHandler::new(Arc::clone(&cancellation)));
     let mut registration = None;
@@ -142,8 +142,12 @@ pub(crate) async fn serve(
             Err(error) if is_starting || error.is_fatal() => break error,
             Err(error) => process_error(&mut socket, error, is_extended).await?,
         }
-        if let Some(Account { engine, writer }) = startup.take_account() {
-            let mut own = Session::new(engine, writer);
+        if let Some(Account {
+            engine,
+            interpreter,
+        }) = startup.take_account()
+        {
+            let mut own = Session::new(engine, Some(&*interpreter));
             own.settings = Arc::clone(&session.settings);
             session = Arc::new(own);
         }

@@ -21,8 +21,8 @@ use postgres_types::Type;
 use super::copy::CopyOut;
 use super::cursors::{declaration, name_of};
 use super::data_type::{arrow_type, postgres_type};
+use super::interpreted::{self, Request};
 use super::session::{Session, returns_rows, tagged};
-use super::writes::{self, Request};
 use super::{decode, encode};
 use crate::erased::Erased;
 use crate::error::code;
@@ -134,13 +134,17 @@ impl Session {
         let no_columns = Arc::new(Schema::empty());
         let statement = match &request {
             Request::Read(statement) => &**statement,
-            Request::Write(sql) => {
-                let parameters = self.parameters_of_write(sql, types).await?;
+            Request::Interpreted(sql) => {
+                let parameters = self.parameters_of_text(sql, types).await?;
+                let example =
+                    |it| ScalarValue::new_zero(&arrow_type(it)).unwrap_or(ScalarValue::Null);
+                let sql = interpreted::bind(sql, &Vec::from_iter(parameters.iter().map(example)))?;
+                let columns = self.interpreter().describe(&sql).await?;
                 return Ok(Prepared {
                     request,
                     query: None,
                     parameters,
-                    schema: no_columns,
+                    schema: columns.map_or(no_columns, |it| it.schema()),
                 });
             }
         };
@@ -249,24 +253,32 @@ impl Session {
         portal: &Portal<Arc<Prepared>>,
         statement: &Statement,
     ) -> Result<QueryResponse> {
-        let (prepared, batches) = (
-            &portal.statement.statement,
-            self.start_portal(portal, statement).await?,
-        );
-        let described = encode::fields(&prepared.schema, &portal.result_column_format)?;
-        let actual = encode::fields(&batches.schema(), &Format::UnifiedText)?;
-        if !actual
-            .iter()
-            .map(FieldInfo::datatype)
-            .eq(described.iter().map(FieldInfo::datatype))
-        {
-            return Err(Error::new(
-                code::UNSUPPORTED,
-                "the columns of the result have changed; prepare the statement again",
-            ));
-        }
-        Ok(tagged(encode::response(described, batches), statement))
+        let batches = self.start_portal(portal, statement).await?;
+        let fields = described_fields(portal, &batches.schema())?;
+        Ok(tagged(encode::response(fields, batches), statement))
     }
+}
+
+/// Returns the columns that the client expects of a portal, unless the result has `actual` others.
+pub(super) fn described_fields(
+    portal: &Portal<Arc<Prepared>>,
+    actual: &SchemaRef,
+) -> Result<Vec<FieldInfo>> {
+    let described = encode::fields(
+        &portal.statement.statement.schema,
+        &portal.result_column_format,
+    )?;
+    let actual = encode::fields(actual, &Format::UnifiedText)?;
+    if actual
+        .iter()
+        .map(FieldInfo::datatype)
+        .ne(described.iter().map(FieldInfo::datatype))
+    {
+        return Err(Error::unsupported(
+            "the columns of the result have changed; prepare the statement again",
+        ));
+    }
+    Ok(described)
 }
 
 #[async_trait]
@@ -282,7 +294,10 @@ impl QueryParser for Session {
     where
         C: ClientInfo + Unpin + Send + Sync,
     {
-        let statements = writes::requests(sql)?;
+        let mut statements = Vec::new();
+        for text in interpreted::split(sql) {
+            statements.extend(self.requests(text).await?);
+        }
         if statements.is_empty() {
             return Ok(None);
         }

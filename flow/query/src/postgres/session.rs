@@ -29,21 +29,21 @@ use pgwire::messages::startup::ParameterStatus;
 use super::copy::CopyOut;
 use super::cursors::{Cursors, declaration};
 use super::encode;
+use super::interpreted::{self, Request};
 use super::prepared::Prepared;
 use super::retained::Retained;
 use super::settings::{Settings, check_isolation};
-use super::writes::{self, Request};
 use crate::erased::Erased;
 use crate::error::code;
-use crate::{Engine, Error, Result, Writer, syntax, text_batch};
+use crate::{Engine, Error, Interpreter, Result, syntax, text_batch};
 
 /// The state of one client connection.
 #[derive(Clone)]
 pub(super) struct Session {
     pub(super) engine: Arc<Engine>,
     pub(super) settings: Arc<Settings>,
-    /// None if the listener is read-only.
-    pub(super) writer: Option<Arc<dyn Writer>>,
+    /// None if the listener runs only plain queries.
+    pub(super) interpreter: Option<Arc<dyn Interpreter>>,
     retained: Arc<Mutex<Retained>>,
     cursors: Arc<Mutex<Cursors>>,
 }
@@ -77,11 +77,14 @@ pub(super) fn tagged(mut response: QueryResponse, statement: &Statement) -> Quer
     response
 }
 
-fn check_transaction(status: TransactionStatus, statement: &Statement) -> Result<()> {
+pub(super) fn check_transaction(
+    status: TransactionStatus,
+    statement: Option<&Statement>,
+) -> Result<()> {
     if status == TransactionStatus::Error
         && !matches!(
             statement,
-            Statement::Commit { .. } | Statement::Rollback { .. }
+            Some(Statement::Commit { .. } | Statement::Rollback { .. })
         )
     {
         return Err(Error::new(
@@ -93,11 +96,13 @@ fn check_transaction(status: TransactionStatus, statement: &Statement) -> Result
 }
 
 impl Session {
-    pub(super) fn new(engine: Arc<Engine>, writer: Option<Arc<dyn Writer>>) -> Self {
+    pub(super) fn new(engine: Arc<Engine>, interpreter: Option<&dyn Interpreter>) -> Self {
         Self {
             engine,
-            settings: Arc::new(Settings::new(writer.is_some())),
-            writer,
+            settings: Arc::new(Settings::new(
+                interpreter.is_some_and(Interpreter::allows_writes),
+            )),
+            interpreter: interpreter.map(Interpreter::new_session),
             retained: Arc::default(),
             cursors: Arc::default(),
         }
@@ -203,9 +208,9 @@ impl Session {
         C::Error: Debug,
         PgWireError: From<C::Error>,
     {
-        check_transaction(client.transaction_status(), statement)?;
+        check_transaction(client.transaction_status(), Some(statement))?;
         for message in self.notices(statement).await? {
-            client.feed(writes::notice(&message)).await?;
+            client.feed(interpreted::notice(&message)).await?;
         }
         let tag = match self.begin(statement, portal).await? {
             Begun::Rows(rows) => return Ok(Response::Query(rows)),
@@ -301,7 +306,7 @@ impl Session {
                 client.portal_store().rm_statement(&name.value);
                 ("DEALLOCATE", status)
             }
-            _ => return Err(Error::read_only()),
+            _ => return Err(Error::of_statement(statement)),
         };
         match (tag, statement) {
             (
@@ -345,24 +350,27 @@ impl SimpleQueryHandler for Session {
         C::Error: Debug,
         PgWireError: From<C::Error>,
     {
-        let statements = writes::requests(sql)?;
-        if statements.is_empty() {
+        let mut is_empty = true;
+        for text in interpreted::split(sql) {
+            for request in self.requests(text).await? {
+                is_empty = false;
+                let response = match request {
+                    Request::Read(statement) => self.read(client, &statement, None).await?,
+                    Request::Interpreted(sql) => self.interpret(client, &sql, None).await?,
+                };
+                match response {
+                    Response::Query(rows) => send_query_response(client, rows, true).await?,
+                    Response::Execution(tag) => send_execution_response(client, tag).await?,
+                    _ => unreachable!("a statement returns rows or a tag"),
+                }
+            }
+        }
+        if is_empty {
             client
                 .feed(PgWireBackendMessage::EmptyQueryResponse(
                     EmptyQueryResponse::new(),
                 ))
                 .await?;
-        }
-        for request in statements {
-            let response = match request {
-                Request::Read(statement) => self.read(client, &statement, None).await?,
-                Request::Write(sql) => Response::Execution(self.write(client, sql).await?),
-            };
-            match response {
-                Response::Query(rows) => send_query_response(client, rows, true).await?,
-                Response::Execution(tag) => send_execution_response(client, tag).await?,
-                _ => unreachable!("a statement returns rows or a tag"),
-            }
         }
         Ok(Vec::new())
     }
@@ -445,9 +453,9 @@ impl ExtendedQueryHandler for Session {
     {
         match &portal.statement.statement.request {
             Request::Read(statement) => self.read(client, statement, Some(portal)).await,
-            Request::Write(sql) => {
-                let sql = writes::bind(sql, &self.parameter_values(portal)?)?;
-                self.write(client, sql).await.map(Response::Execution)
+            Request::Interpreted(sql) => {
+                let sql = interpreted::bind(sql, &self.parameter_values(portal)?)?;
+                self.interpret(client, &sql, Some(portal)).await
             }
         }
     }

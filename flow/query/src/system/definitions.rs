@@ -1,6 +1,7 @@
 //! The columns of each system table.
 
 use super::{Fact, PG_CATALOG, Subject};
+use crate::ViewKind;
 use crate::catalog::{DATABASE, DEFAULT_SCHEMA};
 
 const INFORMATION_SCHEMA: &str = "information_schema";
@@ -26,7 +27,7 @@ pub(super) fn definition(schema: &str, name: &str) -> Option<(Subject, Columns)>
                 ("table_catalog", Text(DATABASE)),
                 ("table_schema", SchemaName),
                 ("table_name", Name),
-                ("table_type", Text("BASE TABLE")),
+                ("table_type", TableType),
             ],
         ),
         (INFORMATION_SCHEMA, "columns") => (
@@ -84,9 +85,35 @@ pub(super) fn definition(schema: &str, name: &str) -> Option<(Subject, Columns)>
                 ("n_live_tup", NullNumber),
             ],
         ),
-        (PG_CATALOG | DEFAULT_SCHEMA, "pg_views" | "pg_matviews") => (
-            Subject::Nothing,
-            &[("schemaname viewname matviewname definition", Text(""))],
+        (INFORMATION_SCHEMA, "views") => (
+            Subject::Only(ViewKind::Plain),
+            &[
+                ("table_catalog", Text(DATABASE)),
+                ("table_schema", SchemaName),
+                ("table_name", Name),
+                ("view_definition", Definition),
+            ],
+        ),
+        (PG_CATALOG | DEFAULT_SCHEMA, "pg_views") => (
+            Subject::Only(ViewKind::Plain),
+            &[
+                ("schemaname", SchemaName),
+                ("viewname", Name),
+                ("viewowner", Text(DATABASE)),
+                ("definition", Definition),
+            ],
+        ),
+        (PG_CATALOG | DEFAULT_SCHEMA, "pg_matviews") => (
+            Subject::Only(ViewKind::Materialized),
+            &[
+                ("schemaname", SchemaName),
+                ("matviewname", Name),
+                ("matviewowner", Text(DATABASE)),
+                ("tablespace", NullText),
+                ("hasindexes", False),
+                ("ispopulated", True),
+                ("definition", Definition),
+            ],
         ),
         (PG_CATALOG | DEFAULT_SCHEMA, "pg_index") => (
             Subject::Key,
@@ -199,7 +226,7 @@ pub(super) fn definition(schema: &str, name: &str) -> Option<(Subject, Columns)>
             ],
         ),
         (PG_CATALOG | DEFAULT_SCHEMA, "pg_tables") => (
-            Subject::Table,
+            Subject::Only(ViewKind::Table),
             &[
                 ("schemaname", SchemaName),
                 ("tablename", Name),

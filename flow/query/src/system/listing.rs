@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::catalog::DEFAULT_SCHEMA;
 use crate::dialect::quote;
-use crate::{Catalog, Result, TableName};
+use crate::{Catalog, Result, TableName, ViewKind};
 
 /// The topic of a schema registry, which is no user's data.
 const SCHEMAS_TOPIC: &str = "_schemas";
@@ -16,6 +16,9 @@ pub(super) struct Listed {
     pub(super) schema: String,
     /// Whether its name alone means this table.
     pub(super) is_visible: bool,
+    pub(super) kind: ViewKind,
+    /// The query that defines it, if there is one that the user may see.
+    pub(super) query: Option<String>,
 }
 
 /// The columns of a primary key, each with its position in the table, from 1.
@@ -25,6 +28,7 @@ pub(super) type Key = Vec<(i64, String)>;
 /// hides the topic of its name.
 pub(super) async fn list(catalog: &Arc<dyn Catalog>) -> Result<Vec<Listed>> {
     let tables = catalog.list(false).await?;
+    let mut views = catalog.views().await;
     let mut counts = BTreeMap::<_, usize>::new();
     for table in tables.iter().filter(|it| !it.is_topic) {
         *counts.entry(table.name.clone()).or_default() += 1;
@@ -36,13 +40,45 @@ pub(super) async fn list(catalog: &Arc<dyn Catalog>) -> Result<Vec<Listed>> {
             (false, Some(1)) => (DEFAULT_SCHEMA.to_owned(), true),
             (false, _) => (table.schema.clone(), false),
         };
+        let view = views.remove(&table);
         Some(Listed {
+            kind: view.as_ref().map_or(ViewKind::Table, |it| it.kind),
+            query: view.and_then(|it| it.text).map(|it| it.1),
             table,
             schema,
             is_visible,
         })
     });
     Ok(listed.collect())
+}
+
+/// Returns the tables that `SHOW TABLES` lists.
+pub(crate) async fn tables(catalog: &Arc<dyn Catalog>) -> Result<impl Iterator<Item = TableName>> {
+    Ok(list(catalog).await?.into_iter().map(|it| it.table))
+}
+
+/// Returns the results of `pg_get_viewdef`, each after an id or a name of its view.
+pub(crate) async fn view_definitions(catalog: &Arc<dyn Catalog>) -> Result<Vec<[String; 2]>> {
+    let mut definitions = Vec::new();
+    for Listed {
+        table,
+        schema,
+        query,
+        ..
+    } in list(catalog).await?
+    {
+        let name = quote(&table.name);
+        let keys = [
+            super::object_id(&table).to_string(),
+            format!("{schema}.{name}"),
+            name,
+        ];
+        definitions.extend(
+            keys.into_iter()
+                .filter_map(|key| Some([key, query.clone()?])),
+        );
+    }
+    Ok(definitions)
 }
 
 impl Listed {

@@ -13,12 +13,12 @@ use futures::stream::{self, BoxStream};
 use postgres_types::{Kind, Type};
 
 use self::definitions::definition;
-pub(crate) use self::listing::key_definitions;
 use self::listing::{Key, Listed};
+pub(crate) use self::listing::{key_definitions, tables, view_definitions};
 use crate::catalog::DEFAULT_SCHEMA;
 use crate::dialect::KEYWORDS;
 use crate::postgres::data_type::{postgres_type, sql_name};
-use crate::{Catalog, Result, Rows, Scan, Table, columns};
+use crate::{Catalog, Result, Rows, Scan, Table, ViewKind, columns};
 
 pub(crate) const PG_CATALOG: &str = "pg_catalog";
 /// PostgreSQL's id of the access method `btree`.
@@ -35,6 +35,8 @@ enum Subject {
     Type,
     Schema,
     Table,
+    /// A table of this kind.
+    Only(ViewKind),
     /// A table, or the index that stands for its primary key.
     Relation,
     Column,
@@ -79,6 +81,9 @@ enum Fact {
     IsNullable,
     TypeCategory,
     RelationKind,
+    TableType,
+    /// The query of a view.
+    Definition,
     AccessMethod,
     HasKey,
     KeyId,
@@ -198,7 +203,14 @@ impl Fact {
             Self::TableId => Value::Int(object_id(&listed.table)),
             Self::Name => Value::string(&listed.table.name),
             Self::IsVisible => Value::Bool(listed.is_visible),
-            Self::RelationKind => "r".into(),
+            Self::RelationKind => Value::string(match listed.kind {
+                ViewKind::Plain => "v",
+                ViewKind::Materialized => "m",
+                ViewKind::Table => "r",
+            }),
+            Self::TableType if listed.kind == ViewKind::Plain => "VIEW".into(),
+            Self::TableType => "BASE TABLE".into(),
+            Self::Definition => Value::string(listed.query.as_ref()?),
             Self::AccessMethod => Value::Int(0),
             Self::HasKey => Value::Bool(!key.is_empty()),
             Self::KeyId => Value::Int(listed.key_id()),
@@ -323,7 +335,8 @@ impl SystemTable {
         let mut rows = Vec::new();
         for listed in &listing::list(&self.catalog).await? {
             let key = match self.subject {
-                Subject::Table | Subject::Column => Key::new(),
+                Subject::Only(kind) if kind != listed.kind => continue,
+                Subject::Table | Subject::Only(_) | Subject::Column => Key::new(),
                 _ => listed.key(&self.catalog).await,
             };
             let row = self.row(|fact| fact.of_table(listed, &key));

@@ -16,6 +16,7 @@ use thalweg_wire::messages::CreateTopicsRequest;
 use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use super::stored::{Definition, entry};
+use super::views::StoredView;
 use crate::state::compacted::{self, CompactedMap};
 use crate::state::tables::PublishedTable;
 
@@ -34,6 +35,10 @@ pub struct CreatedTopic {
     pub table: Option<PublishedTable>,
     /// The `WATERMARK FOR` clause of that table.
     pub(super) watermark: Option<String>,
+    /// The view whose name the topic reserves. Such a topic has no records.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub view: Option<StoredView>,
 }
 
 fn partition() -> TopicPartition {
@@ -136,6 +141,7 @@ impl CreatedTopic {
             subjects,
             table: None,
             watermark: None,
+            view: None,
         }))
     }
 
@@ -152,14 +158,21 @@ impl CreatedTopic {
         self.watermark = watermark;
     }
 
+    /// Replaces the columns of its table.
+    #[doc(hidden)]
+    pub fn redefine(&mut self, table: &Table) {
+        self.define(table, self.watermark.clone());
+    }
+
     /// Writes the record, and stores its definition with the topic.
     pub async fn store(&self, client: &Arc<Client>) -> Result<()> {
         write(client, &self.name, Some(&to_json(self))).await?;
-        if self.table.is_some() {
+        if self.table.is_some() || self.view.is_some() {
             let definition = Definition {
                 name: self.name.clone(),
                 table: self.table.clone(),
                 watermark: self.watermark.clone(),
+                is_view: self.view.is_some(),
                 ..Definition::default()
             };
             let entries = [entry(DEFINITION, Some(&definition))].into();

@@ -35,6 +35,10 @@ struct Claimed {
     topics: BTreeSet<String>,
     /// The topics of `CREATE TABLE`, which keep their definitions and have no state.
     standalone: BTreeSet<String>,
+    /// The topics that the job has had before.
+    earlier: BTreeSet<String>,
+    /// The topics whose tables the source no longer captures.
+    retired: BTreeSet<String>,
     unwritten: Entries,
     /// Whether the last write has met an outage. One that was refused waits for the next renewal.
     is_interrupted: bool,
@@ -44,9 +48,13 @@ impl Claimed {
     fn add(&mut self, topic: &str, definition: Option<(String, String)>) {
         if !self.standalone.contains(topic) {
             self.topics.insert(topic.to_owned());
+            let mut state = self.state.clone();
+            if self.retired.contains(topic) {
+                state.activity = Activity::Retired;
+            }
             let entries = self.unwritten.entry(topic.to_owned()).or_default();
             entries.extend([
-                entry(STATE, Some(&self.state)),
+                entry(STATE, Some(&state)),
                 (INPUTS.to_owned(), self.inputs.clone()),
             ]);
             entries.extend(definition);
@@ -79,10 +87,18 @@ impl Outputs {
         let mut slot = self.claimed.lock().await;
         let (writer, all) = (Writer::of(job), stored::read(client, None).await?);
         let own = BTreeMap::from_iter(all.iter().filter(|it| it.1.writer() == Some(&writer)));
+        // A connector has no `tables`, and adds its topics when it has connected.
+        let definitions = tables.map(|it| Definition::of_job(job, it));
+        // The producer of any other topic can name this job in a state.
+        let mut written = own.iter().filter(|(topic, _)| {
+            definitions
+                .as_ref()
+                .is_none_or(|it| it.contains_key(**topic))
+        });
         let earlier = slot
             .as_ref()
             .map(|it| &it.state)
-            .or(own.values().find_map(|it| it.state.as_ref()));
+            .or(written.find_map(|it| it.1.state.as_ref()));
         let caveats = caveats(earlier.map(|it| it.caveats.clone())).await;
         self.caveats.send_replace(caveats.clone());
         let is_standalone =
@@ -103,12 +119,12 @@ impl Outputs {
                 .filter(|it| is_standalone(it.1))
                 .map(|it| it.0.clone())
                 .collect(),
+            earlier: own.keys().map(|it| (*it).clone()).collect(),
+            retired: BTreeSet::new(),
             unwritten: Entries::new(),
             is_interrupted: false,
         });
 
-        // A connector has no `tables`, and adds its topics when it has connected.
-        let definitions = tables.map(|it| Definition::of_job(job, it));
         for (topic, stored) in own {
             if definitions
                 .as_ref()
@@ -154,6 +170,26 @@ impl Outputs {
         claimed.add(topic, Some(entry(DEFINITION, definition.as_ref())));
         claimed.write().await;
         !claimed.unwritten.contains_key(topic)
+    }
+
+    /// Tells the readers of all other topics of a source that their tables get no further changes.
+    pub(crate) async fn retire_all_but(&self, current: &BTreeSet<String>) {
+        let Some(claimed) = &mut *self.claimed.lock().await else {
+            return;
+        };
+        let retired = &(&claimed.topics | &claimed.earlier) - current;
+        let changed = &retired ^ &claimed.retired;
+        claimed.retired = retired;
+        for topic in &changed {
+            claimed.add(topic, None);
+            if !current.contains(topic) {
+                // Another job may take the topic, so its state is not renewed.
+                claimed.earlier.extend(claimed.topics.take(topic));
+            }
+        }
+        if !changed.is_empty() {
+            claimed.write().await;
+        }
     }
 
     /// Edits the state, and stores it if it has changed or is due.

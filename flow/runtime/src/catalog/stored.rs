@@ -32,6 +32,11 @@ impl Writer {
         }
     }
 
+    /// Whether the brokers have withheld its name from this reader.
+    pub fn is_hidden(&self) -> bool {
+        self.pool.is_empty()
+    }
+
     /// Whether it belongs to this process's pool.
     pub fn is_local(&self) -> bool {
         self.pool == pool().to_string()
@@ -58,6 +63,9 @@ pub(super) struct Definition {
     pub(super) is_only_output: bool,
     /// Whether the writer was deleted, or has other tables now.
     pub(super) is_retired: bool,
+    /// Whether the topic stands for a view. Its query is not here, where any producer could change it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_view: bool,
     pub(super) table: Option<PublishedTable>,
     pub(super) watermark: Option<String>,
     /// The table of a source connector, and the time at which it was like that.

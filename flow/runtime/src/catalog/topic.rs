@@ -57,16 +57,25 @@ struct Described {
     is_writable: bool,
 }
 
-fn metadata_columns() -> [Column; 5] {
-    let headers = DataType::map(DataType::String, DataType::String);
-    [
-        ("_value", DataType::String, "value-text"),
-        (TIMESTAMP, DataType::TimestampLtz(3), "timestamp"),
-        (PARTITION, DataType::Int, "partition"),
-        (OFFSET, DataType::BigInt, "offset"),
-        ("_headers", headers, "headers-text"),
-    ]
-    .map(|(name, data_type, key)| Column::new(Field::new(name, data_type), Some(key.to_owned())))
+pub(super) fn metadata_columns() -> impl Iterator<Item = Column> {
+    let value = Column::new(
+        Field::new("_value", DataType::String),
+        Some("value-text".to_owned()),
+    );
+    [value].into_iter().chain(flow_sql::record_columns())
+}
+
+/// Returns the options of a table with a row for each record, apart from its formats.
+pub(super) fn record_options(topic: &str) -> Options {
+    let mut options = Options::default();
+    options.set("connector", "kafka");
+    options.set("topic", topic);
+    options.set(ROW_PER_RECORD, "true");
+    options.set("scan.startup.mode", "earliest-offset");
+    options.set("scan.watermark.idle-timeout", format!("{DELAY_SECONDS} s"));
+    options.set("key.fields", KEY_COLUMN);
+    options.set("value.fields-include", "EXCEPT_KEY");
+    options
 }
 
 fn fields_of(data_type: &DataType) -> Vec<Field> {
@@ -105,14 +114,7 @@ impl TopicDefinition {
         };
         let key = key.filter(|it| !fields_of(&it.columns.data_type).is_empty());
 
-        let mut options = Options::default();
-        options.set("connector", "kafka");
-        options.set("topic", topic);
-        options.set(ROW_PER_RECORD, "true");
-        options.set("scan.startup.mode", "earliest-offset");
-        options.set("scan.watermark.idle-timeout", format!("{DELAY_SECONDS} s"));
-        options.set("key.fields", KEY_COLUMN);
-        options.set("value.fields-include", "EXCEPT_KEY");
+        let mut options = record_options(topic);
         let url = registry::url_of_process(&cluster.properties);
         match &value {
             Some(value) => value.set_format(&mut options, "value.", &url),

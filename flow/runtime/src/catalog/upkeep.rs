@@ -34,7 +34,8 @@ pub async fn reconcile(client: &Arc<Client>, is_deployed: impl Fn(&str) -> bool)
         if table.is_standalone {
             let definition = Definition {
                 name: table.name.clone(),
-                table: Some(table.published),
+                is_view: table.view.is_some(),
+                table: table.view.is_none().then_some(table.published),
                 watermark: table.watermark,
                 ..Definition::default()
             };

@@ -1,11 +1,11 @@
 //! Parses statements.
 
-use flow_model::Options;
+use flow_model::{DataType, Options};
 
 use super::Parser;
 use super::cursor::Class;
 use crate::ast::{
-    Change, ColumnDefinition, Like, Name, Namespace, NamespaceAction, Object, Statement,
+    Change, ColumnDefinition, Declared, Like, Name, Namespace, NamespaceAction, Object, Statement,
     TableDefinition,
 };
 use crate::{Result, fail};
@@ -13,15 +13,13 @@ use crate::{Result, fail};
 impl Parser {
     pub(crate) fn statement(&mut self) -> Result<Statement> {
         self.eat_any(&["EXECUTE STATEMENT SET BEGIN", "EXECUTE"]);
-        self.refuse(&[
-            "INSERT OVERWRITE",
-            "CREATE MATERIALIZED TABLE",
-            "CREATE MODEL",
-            "LOAD MODULE",
-            "UPDATE",
-            "DELETE",
-            "CALL",
-        ])?;
+        self.refuse_statement()?;
+        if let Some(verb) = ["UPDATE", "DELETE"].iter().find(|it| self.is(it)) {
+            return fail(
+                self.position(),
+                format!("{verb} is not supported in a job; `thalweg-flow sql` runs it"),
+            );
+        }
         if self.eat_any(&["QUIT", "EXIT"]).is_some() {
             return self.finish().map(|()| Statement::NoEffect);
         }
@@ -60,6 +58,12 @@ impl Parser {
                 let is_permanent_table = self.is("TABLE") || self.is("MATERIALIZED");
                 self.object_kind()?;
                 let (if_exists, name) = (self.eat("IF EXISTS"), self.table_name()?);
+                if self.is(",") {
+                    return fail(
+                        self.position(),
+                        "DROP of several tables is not supported; write a statement for each",
+                    );
+                }
                 Statement::Drop {
                     cascades: self.eat_any(&["CASCADE", "RESTRICT"]) == Some("CASCADE"),
                     is_permanent_table,
@@ -94,7 +98,7 @@ impl Parser {
                     } else {
                         self.names()?
                     },
-                    query: self.query()?,
+                    query: self.refuse_clause().and_then(|()| self.query())?,
                 }
             }
             Some("SET") => Statement::Set(
@@ -145,6 +149,7 @@ impl Parser {
 
     pub(crate) fn finish(&self) -> Result {
         if self.class(0).is_some() {
+            self.refuse_clause()?;
             self.expected("the end of the statement")
         } else {
             Ok(())
@@ -221,6 +226,7 @@ impl Parser {
                 "DROP" => Change::DropColumns(vec![self.name()?]),
                 verb => {
                     let mut parts = TableDefinition::default();
+                    self.at += usize::from(self.is("COLUMN _ _"));
                     if self.is("(") {
                         self.group(|parser| parser.placed_element(&mut parts))?;
                     } else {
@@ -266,7 +272,15 @@ impl Parser {
                 .expect("RETURNS")
                 .and_then(|()| self.data_type())?
                 .data_type,
-            language: self.expect("LANGUAGE").and_then(|()| self.name())?.text,
+            language: match self.is("AS") {
+                true => {
+                    return fail(
+                        self.position(),
+                        "a function in PostgreSQL's form is not supported; LANGUAGE comes before AS, and is not SQL",
+                    );
+                }
+                false => self.expect("LANGUAGE").and_then(|()| self.name())?.text,
+            },
             line: self.expect("AS").map(|()| self.position().line)?,
             code: self.string()?,
         };
@@ -274,7 +288,9 @@ impl Parser {
     }
 
     fn create(&mut self, replaces: bool) -> Result<Statement> {
-        let is_temporary = self.eat_any(&["TEMPORARY SYSTEM", "TEMPORARY"]).is_some();
+        let is_temporary = self
+            .eat_any(&["TEMPORARY SYSTEM", "TEMPORARY", "TEMP"])
+            .is_some();
         if self.eat("FUNCTION") {
             return self.function_definition();
         }
@@ -299,7 +315,12 @@ impl Parser {
             position: name.position,
             ..TableDefinition::default()
         };
-        if self.is("(") {
+        if self.is("( _ ,") || self.is("( _ )") {
+            return fail(
+                self.position(),
+                "a list of columns without types is not supported; name the columns of a query with AS",
+            );
+        } else if self.is("(") {
             self.group(|parser| parser.table_element(&mut definition))?;
         }
         definition.comment = self.clause("COMMENT", Self::string)?;
@@ -373,7 +394,7 @@ impl Parser {
         Ok(Like(table, rules))
     }
 
-    fn table_element(&mut self, table: &mut TableDefinition) -> Result {
+    pub(super) fn table_element(&mut self, table: &mut TableDefinition) -> Result {
         let position = self.position();
         if self.eat("WATERMARK FOR") {
             let watermark = (self.name()?, self.expect("AS").and_then(|()| self.term())?);
@@ -390,11 +411,23 @@ impl Parser {
         let key = if primary_key(self) {
             Some(self.group(Self::name)?)
         } else {
+            let constraints = ["CHECK (", "UNIQUE (", "FOREIGN KEY"];
+            if constraints
+                .iter()
+                .any(|it| self.is(&format!("CONSTRAINT _ {it}")))
+            {
+                self.eat("CONSTRAINT _");
+            }
+            self.refuse(&constraints)?;
             let name = self.name()?;
             let column = if self.eat("AS") {
                 ColumnDefinition::Computed(self.term()?)
             } else {
-                let declared = self.data_type()?;
+                let mut declared = self.data_type()?;
+                if self.is_lenient && self.eat("[ ]") {
+                    declared = Declared::plain(DataType::array(declared.data_type));
+                    declared.nullable = self.eat_any(&["NOT NULL", "NULL"]) != Some("NOT NULL");
+                }
                 let metadata = self.clause("METADATA", |parser| {
                     Ok(parser
                         .clause("FROM", Self::string)?
@@ -413,6 +446,7 @@ impl Parser {
             return fail(position, "a table has at most one primary key");
         }
         self.eat("NOT ENFORCED");
+        self.refuse_clause()?;
         let comment = self.clause("COMMENT", Self::string)?;
         let column = table.columns.get(count).map(|(name, _)| name.text.clone());
         table.column_comments.extend(column.zip(comment));

@@ -142,6 +142,16 @@ impl Parser {
         is_column && self.is("_ UNNEST (") && ["_", "_ . _", "_ . _ . _"].iter().any(is_joined)
     }
 
+    /// Whether it has one of these words, with or without quotes.
+    pub(crate) fn has_name(&self, is_wanted: impl Fn(&str) -> bool) -> bool {
+        let word = |it: &mut Self| it.take(Class::Word).or_else(|| it.take(Class::Quoted));
+        self.lenient().survey(word).iter().any(|it| is_wanted(it))
+    }
+
+    pub(super) fn has_words(&mut self, words: &'static str) -> bool {
+        !self.survey(|parser| parser.eat_any(&[words])).is_empty()
+    }
+
     pub(crate) fn divides(&mut self) -> bool {
         !self
             .survey(|parser| parser.eat_any(&["/", "%", "MOD ("]))

@@ -31,6 +31,10 @@ impl Planner<'_> {
         self.catalog.keys().map(ToString::to_string).collect()
     }
 
+    pub(crate) fn has_declarations(&self) -> bool {
+        !self.catalog.is_empty() || !self.namespaces.iceberg.is_empty()
+    }
+
     pub(crate) fn full_name(&self, name: &Name) -> String {
         self.namespaces.path(name).to_string()
     }

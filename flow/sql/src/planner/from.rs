@@ -9,6 +9,7 @@ use super::bind::{Binding, Scope, bindings};
 use super::graph::plain;
 use super::join::Request;
 use super::rewrite::renumber;
+use super::subquery::has_subquery;
 use crate::ast::{Joined, Name, Query, TableRef};
 use crate::{At, Result, fail};
 
@@ -48,7 +49,31 @@ impl Planner<'_> {
         let (mut scope, mut rows) = (Scope::default(), None);
         for (index, item) in items.iter().enumerate() {
             let ttl_ms = [items[0].ttl_ms.filter(|_| index == 1), item.ttl_ms];
-            let node = self.join_item(&mut scope, rows, item, ttl_ms)?;
+            let node = match item
+                .on
+                .as_ref()
+                .filter(|it| self.cluster.is_exact() && has_subquery(it))
+            {
+                None => self.join_item(&mut scope, rows, item, ttl_ms)?,
+                Some(on) if item.kind == JoinKind::Inner => {
+                    let product = Joined {
+                        on: None,
+                        ..item.clone()
+                    };
+                    scope.node = Some(self.join_item(&mut scope, rows, &product, ttl_ms)?);
+                    self.restrict(&mut scope, Some(on))?;
+                    scope.node.take().expect("it was set")
+                }
+                Some(on) => {
+                    scope.node = rows;
+                    self.join_ahead(&mut scope, on).map_err(|mut error| {
+error.message += "; in the ON of an outer join, a subquery can depend only on the left side, so filter the right side in a WITH query";
+error
+})?;
+                    let left = scope.node.take();
+                    self.join_item(&mut scope, left, item, ttl_ms)?
+                }
+            };
             rows = Some(self.within_limits(node, item.position)?);
         }
         scope.node = Some(rows.unwrap_or_else(|| self.single_row(Vec::new())));

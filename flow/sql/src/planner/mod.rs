@@ -71,6 +71,8 @@ pub(crate) struct Planner<'a> {
     star: Star,
     /// Whether result columns without an alias need names that a schema can have.
     names_columns: bool,
+    /// Whether the types of the result become those of a new table.
+    creates_table: bool,
     default_zone: Zone,
     plan: Plan,
     namespaces: namespace::Namespaces,
@@ -108,6 +110,7 @@ impl<'a> Planner<'a> {
             cluster: Default::default(),
             star: Star::default(),
             names_columns: false,
+            creates_table: false,
             default_zone,
             plan,
             catalog: BTreeMap::new(),
@@ -126,6 +129,7 @@ impl<'a> Planner<'a> {
 
     fn execute_once(&mut self, statement: Statement, position: Position) -> Result {
         self.with.clear();
+        self.creates_table = matches!(statement, Statement::Create { .. });
         self.names_columns = self.cluster.rules != Rules::Flink;
         self.cluster.retracts_errors = self.retracts_errors(&statement);
         self.cluster.divides &= !self.cluster.retracts_errors;

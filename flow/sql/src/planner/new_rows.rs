@@ -31,6 +31,12 @@ fn timestamp(text: &str, to: &DataType, session: Zone) -> Option<Value> {
     }
 }
 
+/// Whether text starts with a year, a month and a day. Flink reads `31 Jan 2025` as the year 31.
+fn starts_with_date(text: &str) -> bool {
+    let date = text.trim().split([' ', 'T']).next().unwrap_or_default();
+    matches!(Vec::from_iter(date.split('-'))[..], [year, _, _] if year.len() >= 4)
+}
+
 /// Decodes the digits after `\x`.
 fn bytes(digits: &str) -> Option<Value> {
     let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
@@ -52,7 +58,9 @@ fn convert(value: Expr, to: &DataType, zone: Zone) -> Result<Expr, String> {
             let parsed = parsed.ok_or_else(|| format!("'{text:.100}' is not a valid {to}"))?;
             Ok(Expr::literal(parsed, to.clone()))
         };
-        if to.is_timestamp() {
+        if (to.is_timestamp() || *to == DataType::Date) && !starts_with_date(text) {
+            return literal(None);
+        } else if to.is_timestamp() {
             return literal(timestamp(text, to, zone));
         } else if let DataType::Time(digits) = to {
             return literal(
@@ -67,6 +75,21 @@ fn convert(value: Expr, to: &DataType, zone: Zone) -> Result<Expr, String> {
         None if is_text => flow_expr::cast(value, to, None, false),
         None => flow_expr::assign(value, to),
     }
+}
+
+/// Converts text to a type as `INSERT` does.
+#[doc(hidden)]
+pub fn value_of_text(text: &str, to: &DataType, zone: Zone) -> Option<Value> {
+    let converted = convert(
+        Expr::literal(Value::string(text), DataType::String),
+        to,
+        zone,
+    )
+    .ok()?;
+    converted
+        .eval(&[], &mut Context::new(zone, 0))
+        .ok()
+        .filter(|it| !it.is_null())
 }
 
 /// Whether it consists of literals, casts and arithmetic, which can be evaluated while planning.

@@ -1,6 +1,6 @@
 //! `CREATE TABLE` for a new topic of the cluster.
 
-use flow_model::{DataType, Options};
+use flow_model::{DataType, Field, Options};
 use flow_plan::Table;
 
 use super::Planner;
@@ -9,6 +9,26 @@ use crate::ast::{ColumnDefinition, Name, Object, TableDefinition};
 use crate::{At, Result, fail};
 
 const OPTIONS: [&str; 3] = ["format", "value.format", "partitions"];
+
+/// Fails unless the format of such a table can store a column.
+#[doc(hidden)]
+pub fn check_column(
+    table: &Table,
+    Field {
+        name, data_type, ..
+    }: &Field,
+) -> Result<(), String> {
+    let cause = match (table.options.get("value.format") == Some(AVRO), data_type) {
+        (true, _) if !fits_avro(name, data_type) => {
+            "Avro takes names of letters, digits and '_', and timestamps of up to six digits"
+        }
+        (false, DataType::Time(1..)) => {
+            "the format 'json' reads a time in whole seconds; declare it as TIME(0)"
+        }
+        _ => return Ok(()),
+    };
+    Err(format!("column `{name}`: {cause}"))
+}
 
 impl Planner<'_> {
     /// Returns the table with the options that store it, and the number of partitions if the
@@ -24,7 +44,9 @@ impl Planner<'_> {
             return fail(
                 name.position,
                 format!(
-                    "option '{key}' requires a 'connector'; without one, the table is a new topic, which takes 'value.format' and 'partitions'"
+                    "option '{key}' requires a 'connector'; without one, the table is a new topic, which takes 'value.format' and 'partitions'{}",
+                    crate::suggest_option(key, OPTIONS.into_iter().chain(["connector"]))
+                        .unwrap_or_default()
                 ),
             );
         } else if definition.columns.is_empty() || !definition.partition_keys.is_empty() {
@@ -103,15 +125,8 @@ impl Planner<'_> {
             .sink(&self.stored(&name, &no_hints, true)?.0)
             .at(name.position)?;
         let (table, _) = self.stored(&name, &no_hints, false)?;
-        let mut columns = table.columns.iter().filter(|_| url.is_none());
-        if let Some(column) = columns.find(|it| matches!(it.data_type, DataType::Time(1..))) {
-            return fail(
-                name.position,
-                format!(
-                    "column `{}`: the format 'json' reads a time in whole seconds; declare it as TIME(0)",
-                    column.name
-                ),
-            );
+        for column in table.columns.iter().filter(|it| it.metadata.is_none()) {
+            check_column(&table, &column.field()).at(name.position)?;
         }
         Ok((
             Table {

@@ -257,7 +257,17 @@ impl Planner<'_> {
                     .iter()
                     .map(|row| self.bind_all(&mut Scope::default(), row))
                     .collect::<Result<_>>()?;
-                self.values(rows).at(position)?
+                let node = self.values(rows).at(position)?;
+                let names = (1..).map(|it| format!("column{it}"));
+                match self.cluster.is_exact() {
+                    true => self.project(
+                        node,
+                        names
+                            .zip(self.identity(node).into_iter().map(|it| it.1))
+                            .collect(),
+                    ),
+                    false => node,
+                }
             }
             Body::Union(parts, all) => {
                 let inputs = parts

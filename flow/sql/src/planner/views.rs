@@ -22,19 +22,23 @@ pub(super) struct View {
     /// [`Planner::redefinitions`] when `node` was planned.
     planned_at: usize,
     /// The mode of the statement for which it was planned.
-    planned_for: (Rules, [bool; 3]),
+    planned_for: (Rules, [bool; 4]),
 }
 
 impl Planner<'_> {
-    pub(super) fn view(&mut self, columns: Vec<Name>, mut query: Query) -> Result<Entry> {
-        let node = match self.query(&query) {
-            // The rows of a view have no order. Flink accepts such a view until it is read.
+    /// Plans the query of a view, whose rows have no order. Flink accepts an order until the view is read.
+    pub(super) fn unordered(&mut self, query: &mut Query) -> Result<usize> {
+        match self.query(query) {
             Err(error) if error.message == UNBOUNDED_SORT && query.limit.is_none() => {
                 query.order.clear();
-                self.query(&query)?
+                self.query(query)
             }
-            planned => planned?,
-        };
+            planned => planned,
+        }
+    }
+
+    pub(super) fn view(&mut self, columns: Vec<Name>, mut query: Query) -> Result<Entry> {
+        let node = self.unordered(&mut query)?;
         let node = self.rename(node, &columns)?;
 
         Ok(Entry::View(Box::new(View {

@@ -7,23 +7,25 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use flow_kafka::table::{lacks_servers, registry};
 use flow_plan::Plan;
-use flow_query::{Catalog, RecordBatch, Table, TableName};
+use flow_query::{Catalog, RecordBatch, Table, TableName, View, ViewKind, ViewText};
 use flow_runtime::catalog::records::Records;
 use flow_runtime::catalog::{self, JobTableEntry, Rights, TOPICS_SCHEMA, is_internal, lock};
 use flow_runtime::retention::{Losses, expired_inputs};
 use flow_sql::TYPED_SCHEMA;
 use flow_state::cluster::ClusterConfig;
-use flow_state::names::status_topic;
+use flow_state::names::{jobs_topic, status_topic};
 use flow_state::{Error, Result, clock};
 use thalweg_model::acl::Operation;
 use tokio::sync::OnceCell;
 
+use super::definitions;
 use super::job_states::JobStates;
 use super::job_table::JobTable;
 use super::notices::{Chain, NOTICE_TIMEOUT, RecentReports};
 use super::permissions::{allows, require_read};
 use super::row_store::LazyStore;
 use super::topic_table::{Learned, TopicTable};
+use super::turns::Turns;
 
 /// How long queries may miss that a job has changed its tables.
 const LISTING_AGE_MAX: Duration = Duration::from_secs(1);
@@ -32,7 +34,7 @@ const LISTING_AGE_MAX: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 enum Entry {
     Topic(Arc<Learned>),
-    Job(JobTableEntry, Arc<OnceCell<Arc<JobTable>>>),
+    Job(Box<JobTableEntry>, Arc<OnceCell<Arc<JobTable>>>),
 }
 
 /// The cached list of a cluster's tables.
@@ -56,6 +58,7 @@ pub(super) struct ClusterCatalog {
     reports: RecentReports,
     /// The worker's own catalog, whose reports tell a user without a right on them of a lost worker.
     of_worker: Option<Arc<Self>>,
+    pub(super) turns: Arc<Turns>,
     losses: Losses,
     /// The recent results of `losses`, by topic, so that a burst of lookups asks the brokers once.
     loss_notices: Mutex<BTreeMap<String, (Instant, Option<String>)>>,
@@ -72,6 +75,7 @@ impl ClusterCatalog {
             listing: Mutex::default(),
             reports: RecentReports::default(),
             of_worker: None,
+            turns: Arc::default(),
             losses: Losses::default(),
             loss_notices: Mutex::default(),
         }
@@ -84,6 +88,7 @@ impl ClusterCatalog {
             checks_rights: true,
             of_worker: Some(Arc::clone(self)),
             store: Arc::clone(&self.store),
+            turns: Arc::clone(&self.turns),
             ..Self::new(cluster, 0, 0)
         }
     }
@@ -123,7 +128,10 @@ impl ClusterCatalog {
                         Entry::Job(..) | Entry::Topic(_) => None,
                     }),
             );
-        let chain = Chain::read(client, topic, writers).await?;
+        let mut chain = Chain::read(client, topic, writers, rights).await?;
+        if let Some(worker) = &self.of_worker {
+            chain.identify(&worker.records().await?.client).await?;
+        }
         if !chain.has_writer() && !is_table {
             return Ok(Vec::new());
         }
@@ -177,7 +185,8 @@ impl ClusterCatalog {
         }
         let entry = lock(&self.listing).entries.get(&listed).cloned()?;
         match entry {
-            Entry::Job(JobTableEntry { published, .. }, _) => {
+            Entry::Job(table, _) => {
+                let published = &table.published;
                 let is_table = published.owns_topic() || published.has_changes();
                 self.loss_of_topic(published.topic().filter(|_| is_table)?)
                     .await
@@ -263,7 +272,7 @@ impl ClusterCatalog {
                 schema,
                 name,
             };
-            (name, Entry::Job(table, Arc::default()))
+            (name, Entry::Job(Box::new(table), Arc::default()))
         });
         let mut entries = BTreeMap::from_iter(topics.chain(tables));
 
@@ -281,6 +290,16 @@ impl ClusterCatalog {
             .is_none_or(|at| at < started)
             .then(clock::now);
         Ok(())
+    }
+
+    /// A user who may not read the scripts learns from the worker only which tables are views.
+    async fn views_of_jobs(&self) -> Result<BTreeMap<TableName, ViewText>> {
+        let mut views = definitions::of_jobs(&self.records().await?.client).await?;
+        if let Some(worker) = self.of_worker.as_ref().filter(|_| views.is_empty()) {
+            views = definitions::of_jobs(&worker.records().await?.client).await?;
+            views.values_mut().for_each(|it| it.text = None);
+        }
+        Ok(views)
     }
 
     async fn job_table(&self, entry: &JobTableEntry) -> Result<Arc<JobTable>> {
@@ -329,6 +348,36 @@ impl Catalog for ClusterCatalog {
         self.notices_of_table(None, table).await
     }
 
+    async fn views(&self) -> BTreeMap<TableName, ViewText> {
+        let (mut views, mut results) = (BTreeMap::new(), Vec::new());
+        for (name, entry) in &lock(&self.listing).entries {
+            match entry {
+                Entry::Job(it, _) if let Some(view) = &it.view => {
+                    views.insert(
+                        name.clone(),
+                        definitions::of_view(&name.name, view.as_ref().ok()),
+                    );
+                }
+                Entry::Job(it, _) if !it.is_standalone && it.published.owns_topic() => {
+                    results.push(name.clone())
+                }
+                Entry::Job(..) | Entry::Topic(_) => {}
+            }
+        }
+        if !results.is_empty() {
+            let mut all = self.views_of_jobs().await.unwrap_or_default();
+            views.extend(results.iter().filter_map(|it| all.remove_entry(it)));
+        }
+        views
+    }
+
+    fn inputs(&self, table: &TableName) -> Vec<(String, String)> {
+        match lock(&self.listing).entries.get(table) {
+            Some(Entry::Job(it, _)) if let Some(Ok(view)) = &it.view => view.inputs.clone(),
+            Some(Entry::Job(..) | Entry::Topic(_)) | None => Vec::new(),
+        }
+    }
+
     async fn jobs(&self) -> flow_query::Result<RecordBatch> {
         let client = &self.records().await?.client;
         JobStates::read(client, None)
@@ -369,6 +418,21 @@ impl Catalog for Restricted {
         self.0.notices_of_table(Some(&self.1), table).await
     }
 
+    async fn views(&self) -> BTreeMap<TableName, ViewText> {
+        let mut views = self.0.views().await;
+        let hides_scripts = self.1.has_acls && !self.1.topics.contains(jobs_topic());
+        views.retain(|table, view| {
+            view.text
+                .take_if(|_| hides_scripts && view.kind != ViewKind::Plain);
+            self.entry(table).is_some()
+        });
+        views
+    }
+
+    fn inputs(&self, table: &TableName) -> Vec<(String, String)> {
+        self.0.inputs(table)
+    }
+
     async fn jobs(&self) -> flow_query::Result<RecordBatch> {
         if self.1.has_acls && !self.1.topics.contains(status_topic()) {
             return Err(flow_query::Error::unreadable(format!(
@@ -398,6 +462,18 @@ impl ClusterCatalog {
                     &self.store,
                 );
                 Ok(Arc::new(table.await.map_err(|error| error.in_table(name))?))
+            }
+            Entry::Job(entry, _) if let Some(view) = entry.view.clone() => {
+                let view = view.map_err(|cause| {
+                    flow_query::Error::denied(format!("table `{name}`: {cause}"))
+                })?;
+                let columns = view.table.to_table(name).map_err(Error::from)?.columns;
+                let fields = columns.iter().map(flow_plan::Column::field).collect();
+                Ok(Arc::new(View {
+                    query: view.query,
+                    fields,
+                    picked: view.picked,
+                }))
             }
             Entry::Job(entry, opened) => {
                 let table = opened.get_or_try_init(|| self.job_table(&entry)).await;

@@ -15,7 +15,7 @@ use futures::{StreamExt, TryStreamExt};
 use thalweg_client::Fetched;
 use tokio::sync::{Mutex, mpsc};
 
-use super::job_table::{ORIGIN, can_continue, panicked, stream_of_task};
+use super::job_table::{ORIGIN, add_record_columns, can_continue, panicked, stream_of_task};
 use super::outdated::{check_lost_key, check_outdated_rows};
 use super::row_store::{LazyStore, Merge, RowSet, RowStore};
 
@@ -303,6 +303,20 @@ impl Table for ChangeTable {
 
     fn primary_key(&self) -> &[usize] {
         &self.table.primary_key
+    }
+
+    fn with_record_columns(&self) -> Option<Arc<dyn Table>> {
+        let mut table = Some(self.table.clone()).filter(|it| !it.primary_key.is_empty())?;
+        table.columns.truncate(self.fields.len());
+        add_record_columns(&mut table);
+        // It has a copy for one query, so that the other queries keep theirs.
+        Some(Arc::new(Self::new(
+            table,
+            self.source_types.clone(),
+            SharedCopy::default(),
+            Arc::clone(&self.records),
+            Arc::clone(&self.store),
+        )))
     }
 
     fn source_type(&self, column: usize) -> Option<SourceType> {

@@ -13,7 +13,8 @@ use flow_state::cluster::ClusterConfig;
 use flow_state::{Error, Result};
 
 use super::catalog::ClusterCatalog;
-use super::changes::{Changes, Origin};
+use super::changes::Origin;
+use super::postgres::Connection;
 
 /// The users whose connections and copies of tables outlast their sessions. An Arrow client signs
 /// in for each query.
@@ -25,8 +26,8 @@ pub(super) struct ClusterUsers {
     pub(super) login: Login,
     pub(super) engine: Arc<Engine>,
     pub(super) catalog: Arc<ClusterCatalog>,
-    /// For the statements that write, if they are allowed.
-    pub(super) environment: Option<Environment>,
+    pub(super) environment: Environment,
+    pub(super) allows_writes: bool,
     /// The latest comes first.
     pub(super) accounts: Mutex<VecDeque<(ClusterConfig, Account)>>,
 }
@@ -99,16 +100,19 @@ impl Login {
 impl ClusterUsers {
     fn open_account(&self, cluster: &ClusterConfig) -> Account {
         let catalog = Arc::new(self.catalog.for_user(cluster.clone()));
-        let writer = self.environment.clone().map(|environment| {
-            let environment = Environment {
-                cluster: cluster.clone(),
-                ..environment
-            };
-            Changes::writer(Origin::ClusterUser, Arc::clone(&catalog), environment)
-        });
+        let engine = Arc::new(self.engine.with_catalog(catalog.clone()));
+        let environment = Environment {
+            cluster: cluster.clone(),
+            ..self.environment.clone()
+        };
         Account {
-            engine: Arc::new(self.engine.with_catalog(catalog)),
-            writer,
+            interpreter: Connection::open(
+                Origin::ClusterUser,
+                (Arc::clone(&engine), catalog),
+                environment,
+                self.allows_writes,
+            ),
+            engine,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The committed rows of a job's sink table.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use flow_kafka::table::TableFormat;
 use flow_model::{Changelog, DataType, Field, Need, SourceType};
@@ -62,6 +62,18 @@ pub(super) struct JobTable {
     /// The columns by which a change finds its row.
     identity: Vec<usize>,
     copy: Arc<Mutex<Option<LocalCopy>>>,
+    definition: flow_plan::Table,
+    /// The table with the metadata of its records, which has a copy of its own.
+    extended: OnceLock<Option<Arc<Self>>>,
+}
+
+/// Adds the metadata columns whose names a table does not use.
+pub(super) fn add_record_columns(table: &mut flow_plan::Table) {
+    for column in flow_sql::record_columns() {
+        if table.columns.iter().all(|it| it.name != column.name) {
+            table.columns.push(column);
+        }
+    }
 }
 
 impl JobTable {
@@ -71,6 +83,7 @@ impl JobTable {
         records: Arc<Records>,
         store: Arc<RowStore>,
     ) -> Result<Self> {
+        let definition = table.clone();
         let (mut format, width) = (TableFormat::parse(&table)?, table.columns.len());
         if format.changelog() == Changelog::Upsert {
             table.columns.extend(ORIGIN.map(|(key, data_type)| Column {
@@ -103,6 +116,8 @@ impl JobTable {
             primary_key: table.primary_key,
             identity,
             copy: Arc::default(),
+            definition,
+            extended: OnceLock::new(),
         })
     }
 
@@ -266,6 +281,26 @@ impl Table for JobTable {
 
     fn primary_key(&self) -> &[usize] {
         &self.primary_key
+    }
+
+    fn with_record_columns(&self) -> Option<Arc<dyn Table>> {
+        // Without a key, nothing tells which record a change retracts.
+        if self.format.changelog() == Changelog::Retract && self.primary_key.is_empty() {
+            return None;
+        }
+        let extend = || {
+            let mut table = self.definition.clone();
+            add_record_columns(&mut table);
+            Self::new(
+                table,
+                self.source_types.clone(),
+                Arc::clone(&self.records),
+                Arc::clone(&self.store),
+            )
+            .ok()
+            .map(Arc::new)
+        };
+        Some(self.extended.get_or_init(extend).clone()?)
     }
 
     fn source_type(&self, column: usize) -> Option<SourceType> {

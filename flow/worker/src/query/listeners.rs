@@ -12,9 +12,10 @@ use flow_query::{Access, Protocol};
 use flow_state::cluster::ClusterConfig;
 use flow_state::{Error, Result};
 
-use super::changes::{Changes, Origin};
+use super::changes::Origin;
 use super::cluster_users::{ClusterUsers, Login};
 use super::console::Console;
+use super::postgres::Connection;
 use super::{QueryMemory, QueryThreads};
 
 const POSTGRES_DEFAULT: &str = "127.0.0.1:9650-9669";
@@ -174,17 +175,23 @@ impl Listeners {
             (QueryThreads::start()?, self.memory.engine(cluster.clone()));
         let mut environment = threads.environment(cluster.clone(), self.memory.bytes / 8)?;
         environment.threads = Some(1);
-        let writes = (self.postgres_writes == Some(true)).then(|| environment.clone());
-        if let Some(environment) = writes.clone() {
-            let cached = Arc::clone(&catalog);
-            access.allow_writes(Changes::writer(Origin::Postgres, cached, environment));
-        }
+        let (tables, allows_writes) = (
+            (Arc::clone(&engine), Arc::clone(&catalog)),
+            self.postgres_writes == Some(true),
+        );
+        access.interpret_with(Connection::open(
+            Origin::Postgres,
+            tables,
+            environment.clone(),
+            allows_writes,
+        ));
         if let Some(login) = login {
             access.require_accounts(Arc::new(ClusterUsers {
                 login,
                 engine: Arc::clone(&engine),
                 catalog: Arc::clone(&catalog),
-                environment: writes,
+                environment: environment.clone(),
+                allows_writes,
                 accounts: Default::default(),
             }));
         }

@@ -7,14 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use flow_runtime::catalog::Rights;
 use flow_runtime::catalog::stored::{self, Activity, Caveats, State, Writer};
 use flow_runtime::job::Phase;
 use flow_state::{Result, clock};
 use thalweg_client::Client;
+use thalweg_model::acl::Operation;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::{sleep, timeout};
 
 use super::job_states::JobStates;
+use super::permissions::allows;
 use crate::fleet::registry::Report;
 
 /// How long a query waits for each kind of notice.
@@ -68,6 +71,8 @@ pub(super) struct Chain {
     jobs: BTreeMap<Writer, Option<State>>,
     /// The jobs that write the table itself.
     writers: BTreeSet<Writer>,
+    /// The jobs whose tables the reader may know of.
+    named: BTreeSet<Writer>,
     /// Whether the topic has a stored state.
     pub(super) is_stored: bool,
 }
@@ -78,6 +83,7 @@ impl Chain {
         client: &Client,
         topic: &str,
         known_writers: Vec<String>,
+        rights: Option<&Rights>,
     ) -> Result<Self> {
         let may_complete_soon = |it: &State| {
             it.activity == Activity::Running
@@ -98,14 +104,37 @@ impl Chain {
             .iter()
             .filter(|job| own.as_ref().is_none_or(|it| it.job != **job));
         let writers = BTreeSet::from_iter(others.map(|it| Writer::of(it)).chain(own.clone()));
+        let visible = states.iter().filter(|(topic, it)| {
+            !it.writer.is_hidden() && rights.is_none_or(|it| it.topics.contains(*topic))
+        });
+        let named = visible.map(|it| it.1.writer.clone()).collect();
         let mut jobs = BTreeMap::from_iter(writers.iter().map(|it| (it.clone(), None)));
-        jobs.extend(states.into_values().map(|it| (it.writer.clone(), Some(it))));
+        // A source has one state for all its tables, except for those that it has lost.
+        let mut states = Vec::from_iter(states.into_values());
+        states.sort_by_key(|it| it.activity == Activity::Retired);
+        jobs.extend(states.into_iter().map(|it| (it.writer.clone(), Some(it))));
         Ok(Self {
             topic: topic.to_owned(),
             jobs,
             writers,
+            named,
             is_stored: own.is_some(),
         })
+    }
+
+    /// Learns from the worker which jobs the brokers have hidden, since only reports tell soon of a
+    /// lost worker. The reader still does not get their names.
+    pub(super) async fn identify(&mut self, worker: &Client) -> Result<()> {
+        if self.jobs.keys().any(Writer::is_hidden) {
+            let seen = Self::read(worker, &self.topic, Vec::new(), None).await?;
+            if seen.is_stored && allows(worker, Operation::Read, &self.topic).await? {
+                self.jobs.retain(|job, _| !job.is_hidden());
+                for (job, state) in seen.jobs {
+                    self.jobs.entry(job).or_insert(state);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Whether any job is known to write the topic.
@@ -138,6 +167,12 @@ impl Chain {
         if let Some(pool) = pool.filter(|_| !self.is_stored) {
             self.add_reported(pool.reports());
         }
+        let is_named = |job: &Writer| {
+            self.named.contains(job)
+                || self.writers.contains(job)
+                || (shows_causes && job.is_local())
+        };
+        let names_all = self.jobs.keys().all(is_named);
         let mut notices = Vec::new();
         for (job, state) in &self.jobs {
             let is_retired = state
@@ -175,6 +210,11 @@ impl Chain {
                 (false, Some(time)) => format!("lacks that job's changes since {time}"),
                 (false, None) => "lacks that job's latest changes".to_owned(),
             };
+            let job = if is_named(job) {
+                job.to_string()
+            } else {
+                "an upstream job".to_owned()
+            };
             notices.extend(
                 stop.map(|how| format!("{job} {how}, so table `{table}` {effect}{}", shown(cause))),
             );
@@ -187,6 +227,11 @@ impl Chain {
                 suspected_losses,
             } = caveats;
             notices.extend(incomplete.map(|it| {
+                let it = if names_all {
+                    &it
+                } else {
+                    "it is reading its input"
+                };
                 format!("table `{table}` is incomplete, because {job} has not caught up: {it}")
             }));
             notices.extend(has_set_aside.then(|| {
@@ -203,6 +248,11 @@ impl Chain {
                 ));
             }
             notices.extend(suspected_losses.iter().map(|it| {
+                let it = if names_all {
+                    it
+                } else {
+                    "compaction may have removed changes of an input"
+                };
                 format!("table `{table}` may differ from its query; {job} reports: {it}")
             }));
         }

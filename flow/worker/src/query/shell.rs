@@ -3,16 +3,12 @@
 
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use flow_connect::tables::BuiltIn;
-use flow_model::{Value, Zone};
-use flow_query::{Engine, Format, Printer, RecordBatch};
+use flow_query::{Batches, Format, Printer};
 use flow_runtime::catalog::LiveCatalog;
 use flow_runtime::script::Script;
-use flow_sql::{Command, Outcome, Session};
 use flow_state::cluster::ClusterConfig;
 use flow_state::{Error, Result};
 use futures::TryStreamExt;
@@ -20,13 +16,15 @@ use rustyline::error::ReadlineError;
 use rustyline::{Behavior, Config, DefaultEditor};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::changes::{Changes, Message, Origin, UNPLANNED_JOB};
-use super::streaming::{self, StreamingQuery};
+use super::changes::{Changes, Origin};
+use super::interpreter::{Entrance, Failure, Interpreter, Output, Reply, Statements};
+use super::streaming::StreamingQuery;
 use super::{QueryMemory, QueryThreads};
 
 const HELP: &str =
     "End each statement with ';'. Start with SHOW TABLES, SHOW JOBS, DESCRIBE name, SELECT or CREATE TABLE.
 Ctrl-C cancels a query, and Ctrl-D or QUIT leaves.";
+const CANCELED: &str = "the query was canceled";
 const HISTORY_FILE: &str = ".thalweg_flow_history";
 const HISTORY_ENTRIES: usize = 1000;
 /// Statements with one of these are not saved.
@@ -91,17 +89,17 @@ pub(crate) async fn run(
         let catalog = LiveCatalog::new(cluster.clone(), None);
         let local = Script::new("", String::new());
         let (engine, cached) = options.memory.engine(cluster);
-        let mut shell = Shell {
+        let client = Changes {
+            origin: Origin::Shell,
+            author: None,
+            catalog,
+            cached,
             engine,
-            session: Session::new(local.default_zone()?, &BuiltIn).with_catalog(catalog.clone()),
-            changes: Changes {
-                origin: Origin::Shell,
-                author: None,
-                catalog,
-                cached,
-                environment,
-                zone: local.zone,
-            },
+            environment,
+            zone: local.zone,
+        };
+        let shell = Shell {
+            interpreter: Interpreter::new(client, None),
             format: match options.output {
                 OutputFormat::Table => Format::Table,
                 OutputFormat::Json => Format::Json,
@@ -124,14 +122,34 @@ pub(crate) async fn run(
 
 /// The state of one shell session.
 struct Shell {
-    engine: Arc<Engine>,
-    session: Session<'static>,
-    changes: Changes,
+    interpreter: Interpreter,
     format: Format,
 }
 
+/// Prints the messages of one statement.
+#[derive(Default)]
+struct Terminal {
+    is_changing: bool,
+}
+
+impl Entrance for Terminal {
+    /// A script completes its changes even if the reader of its output has gone.
+    async fn notice(&mut self, text: String) {
+        drop(write(&(text + "\n")));
+    }
+
+    async fn warn(&mut self, text: String) {
+        eprintln!("warning: {text}");
+    }
+
+    fn begin_change(&mut self) -> flow_query::Result<()> {
+        self.is_changing = true;
+        Ok(())
+    }
+}
+
 impl Shell {
-    fn interact(&mut self) -> rustyline::Result<()> {
+    fn interact(&self) -> rustyline::Result<()> {
         let config = Config::builder()
             .behavior(Behavior::PreferTerm)
             .max_history_size(HISTORY_ENTRIES)?;
@@ -168,92 +186,49 @@ impl Shell {
     }
 
     /// Stops at the first error.
-    fn run_script(&mut self, script: &Script) -> Result<()> {
+    fn run_script(&self, script: &Script) -> Result<()> {
         let located = |error| format!("{}:{error}", script.file);
-        let statements = flow_sql::split_with_positions(&script.text).map_err(located)?;
-        for (index, (at, statement)) in statements.iter().enumerate() {
-            let (sql, runtime) = (
-                streaming::in_place(*at, statement),
-                &self.changes.environment.runtime,
-            );
-            let result = match self
-                .session
-                .command(&sql, &statements[index + 1..])
-                .map_err(located)?
-            {
-                Some(command) => runtime.block_on(self.change(command)),
-                None => {
-                    let outcome = self.session.execute(&sql).map_err(located)?;
-                    runtime.block_on(self.show(outcome, &sql, script))
-                }
-            };
-            result.map_err(|error| match error {
-                Error::Stopped => error,
-                _ => format!("{}:{}: {error}", script.file, at.line).into(),
-            })?;
-        }
-        Ok(())
-    }
-
-    async fn change(&self, command: Command) -> Result<()> {
-        let mut interrupt = interrupts()?;
-        let mut messages = self.changes.start(|_| Ok(command));
-        loop {
-            let message = tokio::select! {
-                message = messages.recv() => message,
-                _ = interrupt.recv() => return Err("stopped waiting; the statement may still take effect".to_owned().into()),
-            };
-            // A script completes its changes even if the reader of its output has gone.
-            match message {
-                Some(Message::Notice(text)) => drop(write(&(text + "\n"))),
-                Some(Message::Ended(result)) => {
-                    let tag = result?;
-                    if matches!(self.format, Format::Table) {
-                        drop(write(&(tag + "\n")));
+        let statements: Statements = flow_sql::split_with_positions(&script.text)
+            .map_err(located)?
+            .into();
+        self.interpreter.client.environment.runtime.block_on(async {
+            for (index, (at, _)) in statements.iter().enumerate() {
+                let (mut interrupt, mut terminal) = (interrupts()?, Terminal::default());
+                let reply = tokio::select! {
+                    reply = self.interpreter.run(&statements, index, &mut terminal) => Some(reply),
+                    _ = interrupt.recv() => None,
+                };
+                let result = match reply {
+                    Some(Ok(reply)) => self.show(reply, &mut interrupt).await,
+                    Some(Err(Failure::Planning(error))) => return Err(located(error).into()),
+                    Some(Err(Failure::Running(error))) => Err(error.into()),
+                    None if terminal.is_changing => {
+                        Err("stopped waiting; the statement may still take effect"
+                            .to_owned()
+                            .into())
                     }
-                    return Ok(());
-                }
-                Some(Message::Authorize(..)) | None => {
-                    return Err("internal error: the statement has no outcome"
-                        .to_owned()
-                        .into());
-                }
+                    None => Err(CANCELED.to_owned().into()),
+                };
+                result.map_err(|error| match error {
+                    Error::Stopped => error,
+                    _ => format!("{}:{}: {error}", script.file, at.line).into(),
+                })?;
             }
-        }
+            Ok(())
+        })
     }
 
-    async fn show(&self, outcome: Outcome, sql: &str, script: &Script) -> Result<()> {
-        let mut interrupt = interrupts()?;
-        match outcome {
-            Outcome::Done => Ok(()),
-            Outcome::Columns(fields, key) => {
-                self.print_batch(&flow_query::description(&fields, &key)?)
-            }
-            Outcome::Explain(plan) => self.print_batch(&streaming::explanation(&plan)?),
-            Outcome::Definition(text) if matches!(self.format, Format::Table) => {
-                write(&format!("{text};\n"))
-            }
-            Outcome::Definition(text) => self.print_batch(&streaming::definition(&text)?),
-            Outcome::Job { .. } => Err(UNPLANNED_JOB.to_owned().into()),
-            Outcome::Tables(declared) => {
-                cancelable(&mut interrupt, self.print_tables(&declared)).await
-            }
-            Outcome::Undeclared => {
-                cancelable(&mut interrupt, self.print_query(sql, Zone::UTC)).await
-            }
-            Outcome::UndeclaredInZone(zone) => {
-                cancelable(&mut interrupt, self.print_query(sql, zone)).await
-            }
-            Outcome::Query(plan) => {
-                warn(self.changes.cached.notices_of_plan(None, &plan).await);
-                let job = script.with_warnings(script.job(*plan, Some("query"))?);
-                let job = job.in_cluster(&self.changes.catalog.cluster);
-                let mut query = StreamingQuery::start(job, self.changes.environment.clone())?;
+    async fn show(&self, reply: Reply, interrupt: &mut Signal) -> Result<()> {
+        let is_table = self.format == Format::Table;
+        match reply {
+            Reply::Changed { tag, .. } if is_table => write(&(tag + "\n")).or(Ok(())),
+            Reply::Done | Reply::Changed { .. } => Ok(()),
+            Reply::Result(Output::Definition(text)) if is_table => write(&format!("{text};\n")),
+            Reply::Result(Output::Stream(mut query)) => {
                 let mut printer =
                     Printer::new(self.format, flow_query::batch(&query.fields, &[])?.schema());
-                let printed =
-                    cancelable(&mut interrupt, print_stream(&mut query, &mut printer)).await;
-                let result = printed.and(cancelable(&mut interrupt, query.stop()).await);
+                let printed = cancelable(interrupt, print_stream(&mut query, &mut printer)).await;
+                let result = printed.and(cancelable(interrupt, query.stop()).await);
                 write(&if result.is_ok() {
                     printer.finish()
                 } else {
@@ -261,33 +236,13 @@ impl Shell {
                 })
                 .and(result)
             }
-        }
-    }
-
-    fn print_batch(&self, batch: &RecordBatch) -> Result<()> {
-        let mut printer = Printer::new(self.format, batch.schema());
-        write(&(printer.push(batch)? + &printer.finish()))
-    }
-
-    async fn print_tables(&self, declared: &[String]) -> Result<()> {
-        let mut rows: Vec<_> = declared
-            .iter()
-            .map(|name| vec![Value::Null, Value::string(name)])
-            .collect();
-        match self.engine.tables().await {
-            Ok(tables) => rows.extend(tables),
-            // Declared tables need no cluster.
-            Err(error) if !rows.is_empty() => {
-                eprintln!("warning: only declared tables are listed: {error}")
+            Reply::Result(output) => {
+                cancelable(interrupt, self.print(output.into_batches()?)).await
             }
-            Err(error) => return Err(error.into()),
         }
-        self.print_batch(&flow_query::text_batch(&Engine::TABLES_HEADER, &rows)?)
     }
 
-    async fn print_query(&self, sql: &str, zone: Zone) -> Result<()> {
-        warn(self.engine.notices(sql).await);
-        let mut batches = self.engine.query_in(sql, zone).await?;
+    async fn print(&self, mut batches: Batches) -> Result<()> {
         let mut printer = Printer::new(self.format, batches.schema());
         while let Some(batch) = batches.try_next().await.map_err(flow_query::Error::from)? {
             write(&printer.push(&batch)?)?;
@@ -316,16 +271,10 @@ fn interrupts() -> Result<Signal, String> {
     signal(SignalKind::interrupt()).map_err(|cause| format!("cannot handle signals: {cause}"))
 }
 
-fn warn(notices: impl IntoIterator<Item = String>) {
-    for notice in notices {
-        eprintln!("warning: {notice}");
-    }
-}
-
 async fn cancelable(interrupt: &mut Signal, work: impl Future<Output = Result<()>>) -> Result<()> {
     tokio::select! {
         result = work => result,
-        _ = interrupt.recv() => Err("the query was canceled".to_owned().into()),
+        _ = interrupt.recv() => Err(CANCELED.to_owned().into()),
     }
 }
 

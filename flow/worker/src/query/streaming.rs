@@ -1,41 +1,51 @@
-//! A query of declared tables, run as a job whose rows come to the shell.
+//! A query of declared tables, run as a job whose rows come to its client.
 
 use flow_model::{DataType, Field, Row, Value};
 use flow_plan::{Keyed, Node, Operator, Plan, Position, Rank};
-use flow_query::RecordBatch;
+use flow_query::{Batches, RecordBatch};
 use flow_runtime::job::{Environment, Job};
 use flow_runtime::runner::RunningJob;
 use flow_state::{Error, Result};
-use tokio::sync::mpsc;
+use futures::{StreamExt, stream};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 /// A running query, with the channel on which its rows arrive.
 pub(super) struct StreamingQuery {
     job: RunningJob,
     results: mpsc::Receiver<Vec<Row>>,
-    /// With `op` first if the query updates its results.
     pub(super) fields: Vec<Field>,
     updates: bool,
     /// The rows that a LIMIT still allows.
     remaining: usize,
+    _slot: OwnedSemaphorePermit,
+}
+
+fn sink(plan: &Plan) -> &Node {
+    let mut nodes = plan.nodes.iter();
+    nodes
+        .find(|node| matches!(node.operator, Operator::Sink(_)))
+        .expect("a query has a sink")
+}
+
+/// Returns the columns of a query, with `op` first if it updates its results.
+pub(super) fn fields(plan: &Plan) -> Vec<Field> {
+    let op = sink(plan)
+        .updates
+        .then(|| Field::new("op", DataType::String));
+    let columns = plan.sinks[0].table.columns.iter();
+    op.into_iter()
+        .chain(columns.map(|it| Field::new(&it.name, it.data_type.clone())))
+        .collect()
 }
 
 impl StreamingQuery {
-    pub(super) fn start(mut job: Job, environment: Environment) -> Result<Self> {
-        let plan = &job.plan;
-        let sink = plan
-            .nodes
-            .iter()
-            .find(|node| matches!(node.operator, Operator::Sink(_)))
-            .expect("a query has a sink");
-        let (updates, remaining) = (sink.updates, limit(plan, sink).unwrap_or(usize::MAX));
-        let mut fields = Vec::from_iter(updates.then(|| Field::new("op", DataType::String)));
-        fields.extend(
-            plan.sinks[0]
-                .table
-                .columns
-                .iter()
-                .map(|column| Field::new(&column.name, column.data_type.clone())),
-        );
+    pub(super) fn start(
+        mut job: Job,
+        environment: Environment,
+        slot: OwnedSemaphorePermit,
+    ) -> Result<Self> {
+        let (sink, fields) = (sink(&job.plan), fields(&job.plan));
+        let (updates, remaining) = (sink.updates, limit(&job.plan, sink).unwrap_or(usize::MAX));
         let (sender, results) = mpsc::channel(1);
         job.results = Some(sender);
         Ok(Self {
@@ -44,6 +54,7 @@ impl StreamingQuery {
             fields,
             updates,
             remaining,
+            _slot: slot,
         })
     }
 
@@ -67,6 +78,18 @@ impl StreamingQuery {
             &self.fields,
             &rows.collect::<Vec<_>>(),
         )?))
+    }
+
+    /// Returns its rows, followed by its error.
+    pub(super) fn into_batches(self) -> flow_query::Result<Batches> {
+        let schema = flow_query::batch(&self.fields, &[])?.schema();
+        let batches = stream::try_unfold(self, |mut query| async {
+            match query.next().await? {
+                Some(batch) => Ok(Some((batch, query))),
+                None => Ok(query.stop().await.map(|()| None)?),
+            }
+        });
+        Ok(flow_query::batches(schema, batches.boxed()))
     }
 
     /// Ends the job, and returns its error unless the result was complete before.

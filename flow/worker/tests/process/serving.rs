@@ -107,17 +107,18 @@ fn psql_follows_a_running_job_and_cannot_write() {
         assert_eq!(psql(&url, sql).succeeds(), expected, "{sql}");
     }
     for (sql, message) in [
-        ("COPY totals TO 'out.csv'", "read-only"),
+        ("COPY totals TO 'out.csv'", "COPY is not supported"),
         (
             "EXPLAIN ANALYZE INSERT INTO totals SELECT * FROM totals",
-            "read-only",
+            "EXPLAIN is not supported",
         ),
-        ("SELECT * INTO other FROM totals", "read-only"),
+        ("SELECT * INTO other FROM totals", "SELECT INTO"),
         (
             "CREATE EXTERNAL TABLE f (a TEXT) STORED AS TEXTFILE LOCATION 'job.sql'",
-            "read-only",
+            "CREATE EXTERNAL TABLE is not supported",
         ),
-        (&broker.table("t", "v INT", ""), "read-only"),
+        (&broker.table("t", "v INT", ""), "without a connector"),
+        ("DELETE FROM totals", "read-only"),
         ("SELECT * FROM 'job.sql'", "does not exist"),
         ("SET datafusion.runtime.memory_limit = '9G'", "no setting"),
         (&format!("SELECT 1{}", "+1".repeat(9000)), "nested"),

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::{Value, json};
 use thalweg_client::tables::{DEFINITION, INPUTS, STATE, VALUE_BYTES_MAX};
 use thalweg_metadata::config::ConfigResource;
 use thalweg_metadata::controller::{Outcome, Refusal};
@@ -39,8 +40,24 @@ fn allows(rights: Option<&Rights>, operation: Operation, topic: &str) -> bool {
     rights.is_none_or(|it| it.topic(operation, topic))
 }
 
+/// Removes from a state the texts that can name its job's inputs. With an `alias`, that replaces the
+/// name of the job, which is usually that of its table.
+fn redacted(state: &str, alias: Option<&str>) -> Option<String> {
+    let mut state: Value = serde_json::from_str(state).ok()?;
+    if let Some(losses) = state.pointer_mut("/caveats/suspected_losses") {
+        *losses = json!(["compaction may have removed changes of an input"]);
+    }
+    if let Some(cause) = state.pointer_mut("/caveats/incomplete") {
+        *cause = json!("it is reading its input");
+    }
+    if let Some((writer, alias)) = state.get_mut("writer").zip(alias) {
+        *writer = json!({"pool": "", "job": alias});
+    }
+    Some(state.to_string())
+}
+
 /// Returns the entries of a topic and the states of its inputs, or for an empty name the entries of
-/// all topics. Each is named `TOPIC/KEY`.
+/// all topics. Each is named `TOPIC/KEY`, with a number for an input that the caller may not describe.
 pub(super) fn describe(name: &str, caller: &Caller) -> Vec<DescribeConfigsResourceResult> {
     let (image, rights) = (
         caller.kafka.cluster.image(),
@@ -66,14 +83,33 @@ pub(super) fn describe(name: &str, caller: &Caller) -> Vec<DescribeConfigsResour
             .flat_map(|it| it.split(','));
         unvisited.extend(inputs.filter(|it| shown.insert((*it, STATE))));
     }
-    let entries = shown.into_iter().filter_map(|(topic, key)| {
-        Some(DescribeConfigsResourceResult {
-            name: format!("{topic}/{key}").into(),
-            value: Some((&**value(topic, key)?).into()),
-            documentation: None,
-            ..DescribeConfigsResourceResult::default()
-        })
-    });
+    let is_hidden = |topic: &str| {
+        !may(Operation::Describe, topic)
+            && !may(Operation::Read, topic)
+            && !may(Operation::Write, topic)
+    };
+    let entries = shown
+        .into_iter()
+        .enumerate()
+        .filter_map(|(number, (topic, key))| {
+            let (stored, alias) = (
+                value(topic, key)?,
+                is_hidden(topic).then(|| format!("#{number}")),
+            );
+            let has_hidden_input =
+                || value(topic, INPUTS).is_some_and(|it| it.split(',').any(is_hidden));
+            let text = if key == STATE && (alias.is_some() || has_hidden_input()) {
+                redacted(stored, alias.as_deref())?
+            } else {
+                stored.to_string()
+            };
+            Some(DescribeConfigsResourceResult {
+                name: format!("{}/{key}", alias.as_deref().unwrap_or(topic)).into(),
+                value: Some(text.into()),
+                documentation: None,
+                ..DescribeConfigsResourceResult::default()
+            })
+        });
     entries.collect()
 }
 

@@ -1,6 +1,7 @@
 //! `CREATE TABLE` for a new topic.
 
 use flow_kafka::table::{TableFormat, registry};
+use flow_plan::Table;
 use flow_runtime::catalog;
 use flow_runtime::catalog::created::CreatedTopic;
 use flow_sql::NewTable;
@@ -42,16 +43,11 @@ impl Change {
                 false => &[("cleanup.policy", "compact")],
             },
         };
-        let (_, tables) = catalog::list(client).await?;
-        let created = match tables.iter().any(|it| it.name == *name) {
-            true => None,
-            false => CreatedTopic::create(client, cluster, table, &topic).await?,
-        };
-        let Some(mut created) = created else {
+        let Some(mut created) = self.create_topic(table, &topic).await? else {
             let exists = format!("a table or topic `{name}` exists");
             if !new.if_missing {
                 return Err(
-                    format!("{exists}; choose another name, or use DROP TABLE first").into(),
+                    format!("{exists}; choose another name, or use ALTER TABLE … ADD COLUMN. DROP TABLE would delete its rows").into(),
                 );
             }
             self.notice(exists);
@@ -61,11 +57,36 @@ impl Change {
         created.define(table, new.watermark);
         let stored = created.store(client).await;
         let defined = stored.and_then(|()| tokio::task::block_in_place(|| format.register()));
-        if defined.is_err()
-            && let Err(error) = created.delete(client, cluster).await
-        {
-            self.notice(format!("topic '{name}' may be left over: {error}"));
+        self.keep_if(defined, &created).await.map(|()| TAG)
+    }
+
+    /// Creates the topic of a table or view, unless something has its name.
+    pub(super) async fn create_topic(
+        &self,
+        table: &Table,
+        topic: &NewTopic<'_>,
+    ) -> Result<Option<CreatedTopic>> {
+        let client = self.shared.catalog.client().await?;
+        let (_, tables) = catalog::list(client).await?;
+        match tables.iter().any(|it| it.name == topic.name) {
+            true => Ok(None),
+            false => CreatedTopic::create(client, &self.shared.catalog.cluster, table, topic).await,
         }
-        defined.map(|()| TAG)
+    }
+
+    /// Deletes a new topic again unless it was `defined`.
+    pub(super) async fn keep_if(&self, defined: Result<()>, created: &CreatedTopic) -> Result<()> {
+        let catalog = &self.shared.catalog;
+        if defined.is_err()
+            && let Err(error) = created
+                .delete(catalog.client().await?, &catalog.cluster)
+                .await
+        {
+            self.notice(format!(
+                "topic '{}' may be left over: {error}",
+                created.name
+            ));
+        }
+        defined
     }
 }

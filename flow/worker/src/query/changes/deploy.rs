@@ -8,7 +8,7 @@ use flow_model::Changelog;
 use flow_plan::Plan;
 use flow_runtime::change::ChangeFlags;
 use flow_runtime::job::{Job, Phase, legal_name};
-use flow_runtime::script::Purpose;
+use flow_runtime::script::{Purpose, Trouble};
 use flow_runtime::state::compacted::CompactedMap;
 use flow_sql::NewJob;
 use flow_state::names::{jobs_topic, program, status_topic};
@@ -176,14 +176,29 @@ impl Change {
         name: &str,
     ) -> Result<(Job, Proposal)> {
         let catalog = &self.shared.catalog;
-        let mut script = self.script(&format!("{name}.sql"), new.script.clone());
+        let mut script = self
+            .shared
+            .script(&format!("{name}.sql"), new.script.clone());
         let mut job = script.resolve(Some(name), Purpose::DEPLOY, None, || {
             Ok(Arc::clone(catalog))
         })?;
         if new.replaces
-            && let Some(current) = script.with_current_inputs(&job, catalog, Some(""))?
+            && let Some(current) =
+                script.with_current_inputs(&job, catalog, Some(&Trouble::Replacement))?
         {
             (job, script) = (current.plan_again(name)?, current);
+        }
+        // In a new statement, `*` has the columns of today.
+        if new.replaces && new.script.contains('*') {
+            let mut current = script.clone();
+            let planned =
+                current.resolve(Some(name), Purpose::DEPLOY.resetting(true), None, || {
+                    Ok(Arc::clone(catalog))
+                });
+            let width = |job: &Job| job.plan.sinks[0].table.columns.len();
+            if let Some(wider) = planned.ok().filter(|it| width(it) > width(&job)) {
+                (job, script) = (wider, current);
+            }
         }
         job.check_deployable(&script.file)?;
         // `OR REPLACE` is the consent to give up the state of the previous query.

@@ -1,9 +1,9 @@
-//! `DROP TABLE`. It deletes a job only if the table is all that the job computes, and a topic or a
+//! `DROP`. It deletes a job only if the table is all that the job computes, and a topic or a
 //! subject only if there is a record that SQL has created it.
 
 use flow_runtime::catalog::created::CreatedTopic;
 use flow_runtime::catalog::{self, TOPICS_SCHEMA};
-use flow_sql::DroppedTable;
+use flow_sql::{DroppedTable, TableKind};
 use flow_state::Result;
 use flow_state::names::program;
 use thalweg_model::acl::Operation;
@@ -21,13 +21,31 @@ fn kept(topic: &str) -> String {
 impl Change {
     pub(super) async fn drop_table(&self, dropped: DroppedTable) -> Result<&'static str> {
         let (name, schema) = (&dropped.name, dropped.schema.as_deref());
-        let tag = if dropped.is_view {
-            "DROP MATERIALIZED VIEW"
-        } else {
-            "DROP TABLE"
+        let tag = match dropped.kind {
+            TableKind::Table => "DROP TABLE",
+            TableKind::View => "DROP VIEW",
+            TableKind::MaterializedView => "DROP MATERIALIZED VIEW",
         };
+        let is_view = dropped.kind == TableKind::View;
+        let missing = format!(
+            "{} `{name}` does not exist",
+            if is_view { "view" } else { "table" }
+        );
+        // A script that starts so needs no right to drop anything.
+        if is_view
+            && dropped.if_exists
+            && !self
+                .shared
+                .engine
+                .tables()
+                .await?
+                .iter()
+                .any(|it| it[1].as_str() == name)
+        {
+            return self.skip_if(true, missing).map(|()| tag);
+        }
         let (mut registry, cluster) = (self.registry().await?, &self.shared.catalog.cluster);
-        let deployed = Deployed::read(&registry).await?;
+        let deployed = Deployed::with_views(&registry).await?;
         let owner = deployed
             .owner(name)
             .filter(|it| schema.is_none_or(|job| job == it.job));
@@ -61,14 +79,23 @@ impl Change {
             None => None,
         };
         match (&owner, &found, &created) {
-            (Some(owner), ..) => owner.check_is_only_output()?,
-            (None, None, _) if dropped.if_exists => {
-                self.notice(format!("table `{name}` does not exist"));
-                return Ok(tag);
+            (None, None, _) => return self.skip_if(dropped.if_exists, missing).map(|()| tag),
+            (None, _, Some(created)) if created.view.is_some() => {
+                if !is_view {
+                    return Err(format!("`{name}` is a view; use DROP VIEW").into());
+                }
             }
-            (None, None, _) => return Err(format!("table `{name}` does not exist").into()),
+            _ if is_view => {
+                return Err(format!(
+                    "`{name}` is not a plain view; use DROP TABLE or DROP MATERIALIZED VIEW"
+                )
+                .into());
+            }
+            (Some(owner), ..) => owner.check_is_only_output()?,
             (None, Some(_), None) => return Err(kept(topic).into()),
-            (None, _, Some(created)) if dropped.is_view && created.table.is_some() => {
+            (None, _, Some(created))
+                if dropped.kind == TableKind::MaterializedView && created.table.is_some() =>
+            {
                 return Err(format!("`{name}` is not a materialized view; use DROP TABLE").into());
             }
             (None, _, Some(_)) => {}
@@ -77,20 +104,22 @@ impl Change {
         // Nothing is deleted unless all of it may be.
         let views = if dropped.cascades {
             deployed.views_of(topic, cluster)
+        } else if let Some(view) = deployed.plain_views_of(name).next() {
+            return Err(
+                format!("view `{view}` reads `{name}`; drop it first, as CASCADE does").into(),
+            );
         } else {
             Vec::new()
         };
-        for (view, topic) in &views {
-            self.authorize(
-                Needs::of("DropTable", view)
-                    .topic(&[Operation::Delete], topic)
-                    .deletion(view),
-            )
-            .await?;
+        for (job, topic) in &views {
+            let needs = Needs::of("DropTable", job.as_ref().unwrap_or(topic))
+                .topic(&[Operation::Delete], topic);
+            self.authorize(job.as_deref().into_iter().fold(needs, Needs::deletion))
+                .await?;
         }
         let all = views
             .iter()
-            .map(|(view, topic)| (Some(view.as_str()), topic.as_str()));
+            .map(|(job, topic)| (job.as_deref(), topic.as_str()));
         let all = Vec::from_iter(all.chain([(job, topic)]));
         let jobs = Vec::from_iter(all.iter().filter_map(|it| it.0));
         for (_, topic) in &all {

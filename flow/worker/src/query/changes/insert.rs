@@ -23,6 +23,7 @@ impl Change {
             }
         }
         let mut job = self
+            .shared
             .script("INSERT", String::new())
             .job(plan, Some("insert"))?;
         job.memory = None;
@@ -57,6 +58,8 @@ impl Change {
         let sink = &job.plan.sinks[0].table;
         let topic = sink.options.get("topic").filter(|_| !rows.is_declared);
         let needs = topic.map(|it| Needs::of("Insert", &sink.name).topic(&[Operation::Write], it));
+        let table = self.shared.cached.turns.of_table(&sink.name);
+        let _turn = table.read().await;
         let running = RunningJob::start(job.in_cluster(cluster), self.shared.environment.clone())?;
         running.ended().await;
         match running.status().error {

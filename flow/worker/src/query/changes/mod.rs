@@ -1,18 +1,22 @@
 //! Runs the statements that change a cluster, for the shell, the console and the PostgreSQL
 //! listener alike.
 
+mod alter;
 mod confine;
 mod create;
 mod deploy;
 mod drop;
 mod insert;
+mod modify;
 pub(super) mod needs;
 pub(super) mod own_topics;
 mod usage;
+mod view;
 
 use std::sync::Arc;
 
-use flow_runtime::catalog::LiveCatalog;
+use flow_query::Engine;
+use flow_runtime::catalog::{self, JobTableEntry, LiveCatalog};
 use flow_runtime::job::Environment;
 use flow_runtime::script::Script;
 use flow_sql::Command;
@@ -20,11 +24,9 @@ use flow_state::{Error, Result};
 use tokio::sync::{mpsc, oneshot};
 
 use super::catalog::ClusterCatalog;
+use super::interpreter::Failure;
 use crate::fleet::registry::Registry;
 use needs::Needs;
-
-/// The error for a job that a session has not recognized as a command.
-pub(super) const UNPLANNED_JOB: &str = "a statement that deploys a job must start with CREATE";
 
 /// Where a statement comes from, which decides what it may use.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,13 +41,19 @@ pub(super) enum Origin {
     ClusterUser,
 }
 
+impl Origin {
+    pub(super) fn is_postgres(self) -> bool {
+        matches!(self, Self::Postgres | Self::ClusterUser)
+    }
+}
+
 /// What a running statement sends to its client.
 pub(super) enum Message {
     Notice(String),
     /// A statement of the console waits for the verdict, which is the cause if it is denied.
     Authorize(Needs, oneshot::Sender<Result<(), String>>),
     /// The last message, with PostgreSQL's command tag.
-    Ended(Result<String>),
+    Ended(Result<String, Failure>),
 }
 
 /// What the statements of one client share.
@@ -58,6 +66,8 @@ pub(super) struct Changes {
     pub(super) catalog: Arc<LiveCatalog>,
     /// The cache of queries, which each change outdates.
     pub(super) cached: Arc<ClusterCatalog>,
+    /// Runs queries with the client's rights.
+    pub(super) engine: Arc<Engine>,
     pub(super) environment: Environment,
     /// The default time zone of declared tables.
     pub(super) zone: String,
@@ -70,37 +80,84 @@ struct Change {
 }
 
 impl Changes {
-    /// Plans and runs a statement on a thread of its own, so that a client that leaves cannot stop
+    /// Runs a statement on a thread of its own, so that a client that leaves cannot stop
     /// it halfway. Dropping the receiver ends only its waiting.
-    pub(super) fn start(
-        &self,
-        plan: impl FnOnce(&Self) -> Result<Command> + Send + 'static,
-    ) -> mpsc::UnboundedReceiver<Message> {
-        let (shared, (messages, receiver)) = (self.clone(), mpsc::unbounded_channel());
+    pub(super) fn start(&self, command: Command) -> mpsc::UnboundedReceiver<Message> {
+        let (messages, receiver) = mpsc::unbounded_channel();
+        let change = Change {
+            shared: self.clone(),
+            messages,
+        };
         self.environment.runtime.spawn_blocking(move || {
-            let run = async |command| {
-                let change = Change {
-                    shared: shared.clone(),
-                    messages: messages.clone(),
-                };
-                let tag = match command {
-                    Command::Insert(rows) => return change.insert(rows).await,
-                    Command::Deploy(job) => change.deploy(job).await,
-                    Command::Create(table) => change.create(table).await,
-                    Command::Drop(table) => change.drop_table(table).await,
-                };
-                shared.cached.expire();
-                tag.map(str::to_owned)
-            };
-            let result =
-                plan(&shared).and_then(|command| shared.environment.runtime.block_on(run(command)));
-            let _ = messages.send(Message::Ended(result));
+            let result = change
+                .shared
+                .environment
+                .runtime
+                .block_on(change.run(command));
+            let _ = change.messages.send(Message::Ended(result));
         });
         receiver
+    }
+
+    pub(super) fn script(&self, file: &str, text: String) -> Script {
+        Script {
+            zone: self.zone.clone(),
+            ..Script::new(file, text)
+        }
     }
 }
 
 impl Change {
+    async fn run(&self, command: Command) -> Result<String, Failure> {
+        let tag = match command {
+            Command::Insert(rows) => return Ok(self.insert(rows).await?),
+            Command::Modify(sql, zone) => return self.modify(&sql, zone).await,
+            Command::Deploy(job) => self.deploy(job).await,
+            Command::Create(table) => self.create(table).await,
+            Command::CreateView(new) => {
+                let planned = self
+                    .shared
+                    .engine
+                    .plan_view(&new.query, &new.columns)
+                    .await?;
+                self.create_view(&new, planned).await
+            }
+            Command::AddColumns(columns) => self.add_columns(columns).await,
+            Command::Drop(table) => self.drop_table(table).await,
+        };
+        self.shared.cached.expire();
+        Ok(tag?.to_owned())
+    }
+
+    /// Returns the table of `CREATE TABLE` that has a name. It is an error if something else has it.
+    async fn own_table(&self, statement: &str, name: &str) -> Result<Option<JobTableEntry>> {
+        let (topics, mut tables) = catalog::readable(self.shared.catalog.client().await?).await?;
+        tables.retain(|it| it.name == name);
+        let (what, advice) = match &tables[..] {
+            [] if !topics.iter().any(|it| it == name) => return Ok(None),
+            [only] if only.view.is_some() => ("a view", "change its table or its query"),
+            [only] if only.is_standalone && only.published.topic() == Some(name) => {
+                return Ok(tables.pop());
+            }
+            [] => (
+                "a topic that CREATE TABLE has not made",
+                "it has the rows and columns that its producers write",
+            ),
+            _ => ("the result of a job", "change its input or its query"),
+        };
+        Err(format!("{statement} is not supported for `{name}`, which is {what}; {advice}").into())
+    }
+
+    /// As [`Self::authorize`], also for rights of this process that no request to the brokers would check.
+    async fn require(&self, needs: Needs) -> Result<()> {
+        if matches!(self.shared.origin, Origin::Shell | Origin::Postgres) {
+            needs
+                .check_topics(self.shared.catalog.client().await?)
+                .await?;
+        }
+        self.authorize(needs).await
+    }
+
     async fn registry(&self) -> Result<Registry> {
         let mut registry = Registry::new(Arc::clone(self.shared.catalog.client().await?));
         if self.shared.origin == Origin::Console {
@@ -111,6 +168,15 @@ impl Change {
 
     fn notice(&self, text: String) {
         let _ = self.messages.send(Message::Notice(text));
+    }
+
+    /// Fails with `cause`, which is only a notice if the statement has `IF [NOT] EXISTS`.
+    fn skip_if(&self, is_lenient: bool, cause: String) -> Result<()> {
+        if !is_lenient {
+            return Err(cause.into());
+        }
+        self.notice(cause);
+        Ok(())
     }
 
     /// Precedes every change. It also fails if the client has left.
@@ -127,12 +193,5 @@ impl Change {
         let (reply, verdict) = oneshot::channel();
         let _ = self.messages.send(Message::Authorize(needs, reply));
         Ok(verdict.await.map_err(|_| Error::Stopped)??)
-    }
-
-    fn script(&self, file: &str, text: String) -> Script {
-        Script {
-            zone: self.shared.zone.clone(),
-            ..Script::new(file, text)
-        }
     }
 }

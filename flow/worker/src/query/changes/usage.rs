@@ -1,10 +1,11 @@
-//! Which deployed jobs compute, read and write a table.
+//! Which deployed jobs and plain views compute, read and write a table.
 
 use std::sync::Arc;
 
 use flow_connect::tables::location_of;
 use flow_kafka::table as kafka;
 use flow_plan::{Plan, Table};
+use flow_runtime::catalog::{self, views::StoredView};
 use flow_runtime::job::Job;
 use flow_runtime::state::changelog;
 use flow_state::cluster::ClusterConfig;
@@ -13,8 +14,17 @@ use flow_state::{Error, Result};
 
 use crate::fleet::registry::{Deployment, FOREGROUND_SUFFIX, Registry, Report};
 
-/// The deployments of a cluster, by name.
-pub(super) struct Deployed(Vec<(String, Deployment)>);
+/// The deployments and the plain views of a cluster, by name.
+pub(super) struct Deployed(Vec<(String, Deployment)>, Vec<(String, StoredView)>);
+
+/// Whether a job was planned with the plain view of this name.
+fn reads_view(job: &Job, name: &str) -> bool {
+    let key = |schema| format!("read {schema}/{name}");
+    ["", flow_sql::DEFAULT_SCHEMA]
+        .map(key)
+        .iter()
+        .any(|it| job.definitions().contains_key(it))
+}
 
 /// A job that has made a table with `CREATE TABLE … AS`.
 pub(super) struct Owner {
@@ -40,7 +50,35 @@ impl Deployed {
     pub(super) async fn read(registry: &Registry) -> Result<Self> {
         let jobs = registry.read(jobs_topic()).await?;
         let entry = |name: &String| Some((name.clone(), jobs.get(name).ok()??));
-        Ok(Self(jobs.keys().filter_map(entry).collect()))
+        Ok(Self(jobs.keys().filter_map(entry).collect(), Vec::new()))
+    }
+
+    /// As [`Self::read`], which leaves out the plain views.
+    pub(super) async fn with_views(registry: &Registry) -> Result<Self> {
+        let (_, tables) = catalog::readable(&registry.client).await?;
+        let views = tables
+            .into_iter()
+            .filter_map(|it| Some((it.name, it.view?.ok()?)));
+        Ok(Self(Self::read(registry).await?.0, views.collect()))
+    }
+
+    /// Returns the plain views that name a table.
+    pub(super) fn plain_views_of<'a>(&'a self, table: &'a str) -> impl Iterator<Item = &'a String> {
+        let readers = self
+            .1
+            .iter()
+            .filter(move |(_, view)| view.inputs.iter().any(|it| it.1 == table));
+        readers.map(|it| &it.0)
+    }
+
+    pub(super) fn reader_of_view(&self, name: &str) -> Option<String> {
+        let mut jobs = self.mentioning(name).into_iter();
+        jobs.find(|it| reads_view(it, name)).map(|it| it.name)
+    }
+
+    fn reads(&self, job: &Job, topic: &str, cluster: &ClusterConfig) -> bool {
+        job.input_topics(cluster).contains(topic)
+            || (self.1.iter().any(|it| it.0 == topic) && reads_view(job, topic))
     }
 
     pub(super) fn has(&self, job: &str) -> bool {
@@ -59,10 +97,7 @@ impl Deployed {
 
     /// Plans the jobs that may use a table or topic of this name.
     fn mentioning(&self, word: &str) -> Vec<Job> {
-        let candidates = self.0.iter().filter(|(_, Deployment { script, .. })| {
-            let mut texts = script.bundle.tables.values().chain([&script.text]);
-            texts.any(|text| text.contains(word) || text.contains("topic-pattern"))
-        });
+        let candidates = self.0.iter().filter(|it| it.1.mentions(word));
         candidates
             .filter_map(|(name, it)| it.script.plan_again(name).ok())
             .collect()
@@ -82,9 +117,13 @@ impl Deployed {
         })
     }
 
-    /// Returns the jobs that only compute a table from this topic, directly or not. Each comes before
-    /// its inputs, and has its topic.
-    pub(super) fn views_of(&self, topic: &str, cluster: &ClusterConfig) -> Vec<(String, String)> {
+    /// Returns the views on top of a topic, directly or not. Each comes before its inputs, and has its
+    /// job unless it is plain, and its topic.
+    pub(super) fn views_of(
+        &self,
+        topic: &str,
+        cluster: &ClusterConfig,
+    ) -> Vec<(Option<String>, String)> {
         let mut views = Vec::new();
         self.add_views(topic, cluster, &mut vec![topic.to_owned()], &mut views);
         views
@@ -95,18 +134,25 @@ impl Deployed {
         topic: &str,
         cluster: &ClusterConfig,
         seen: &mut Vec<String>,
-        views: &mut Vec<(String, String)>,
+        views: &mut Vec<(Option<String>, String)>,
     ) {
+        for view in self.plain_views_of(topic) {
+            if !seen.contains(view) {
+                seen.push(view.clone());
+                self.add_views(view, cluster, seen, views);
+                views.push((None, view.clone()));
+            }
+        }
         for job in self.mentioning(topic) {
             if job.is_view()
-                && job.input_topics(cluster).contains(topic)
+                && self.reads(&job, topic, cluster)
                 && kafka::lacks_servers(&job.plan.sinks[0].table.options)
                 && let Some(own) = job.plan.sinks[0].table.options.get("topic")
                 && !seen.iter().any(|it| it == own)
             {
                 seen.push(own.to_owned());
                 self.add_views(own, cluster, seen, views);
-                views.push((job.name.clone(), own.to_owned()));
+                views.push((Some(job.name.clone()), own.to_owned()));
             }
         }
     }
@@ -124,7 +170,7 @@ impl Deployed {
             let mut tables = sources.chain(job.plan.sinks.iter().map(|it| &it.table));
             !dropped.contains(&&*job.name)
                 && (tables.any(|it| kafka::reads(it, cluster, topic))
-                    || job.input_topics(cluster).contains(topic))
+                    || self.reads(job, topic, cluster))
         };
         let refuse = |name: &str| {
             Err(format!("job '{name}' uses topic '{topic}'; first drop that job's table, as CASCADE does for a view, or delete it with `{} delete {name}`", program()).into())

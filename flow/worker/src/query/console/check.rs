@@ -18,6 +18,7 @@ use crate::fleet::proposal::Proposal;
 use crate::fleet::registry::{Deployment, Registry};
 use crate::query::changes::needs::Needs;
 use crate::query::changes::own_topics::resources;
+use crate::query::interpreter::Entrance;
 
 type SetFlag = fn(&mut ChangeFlags);
 

@@ -1,7 +1,6 @@
 //! Serves the SQL of the web console, which brokers pass on through a topic.
 
 mod check;
-mod declared;
 mod protocol;
 mod statements;
 

@@ -9,6 +9,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use crate::query::changes::needs::Needs;
+use crate::query::interpreter::Entrance;
 
 /// The field `extensions` of a request.
 #[derive(Default, Deserialize)]
@@ -61,12 +62,14 @@ impl Caller {
         line.push(b'\n');
         drop(self.lines.send(line).await);
     }
+}
 
-    pub(super) async fn notice(&self, text: String) {
+impl Entrance for Caller {
+    async fn notice(&mut self, text: String) {
         self.send(json!({"notice": text})).await;
     }
 
-    pub(super) async fn authorize(&mut self, needs: Needs) -> Result<(), String> {
+    async fn authorize(&mut self, needs: Needs) -> Result<(), String> {
         if !self.extensions.authorizes {
             return Err(
                 "upgrade the brokers to run this statement here, or use `thalweg-flow sql`"

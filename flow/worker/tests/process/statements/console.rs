@@ -18,16 +18,29 @@ fn each_statement_needs_the_users_own_acls() {
     let run = |sql: &str| cluster.request(true, "POST", "sql", &json!({"sql": sql}));
     allow("read --topic _flow-queries");
     cluster.psql(PAYMENTS).succeeds();
+    cluster.psql("CREATE TABLE a (k INT PRIMARY KEY, n INT); CREATE TABLE b (k INT PRIMARY KEY); CREATE TABLE c (k INT); CREATE VIEW v AS SELECT k FROM c").succeeds();
 
     // A statement is refused until the last of its ACLs is there.
     let create = format!("CREATE TABLE {REVENUE}");
     let regroup =
         "DROP TABLE revenue; CREATE TABLE revenue AS SELECT sum(cents) AS cents FROM payments";
-    let steps: [(&str, &[&str]); 7] = [
+    let steps: [(&str, &[&str]); 13] = [
         (
             "CREATE TABLE mine (n INT)",
             &["create --topic mine", "write --topic mine"],
         ),
+        (
+            "UPDATE a SET n = (SELECT max(k) FROM b)",
+            &["read --topic a", "write --topic a", "read --topic b"],
+        ),
+        ("DELETE FROM b", &["write --topic b"]),
+        ("ALTER TABLE a ADD m INT", &["alter --topic a"]),
+        ("SELECT * FROM v", &["read --topic v", "read --topic c"]),
+        (
+            "CREATE OR REPLACE VIEW v AS SELECT k FROM a",
+            &["create --topic v", "write --topic v", "delete --topic v"],
+        ),
+        ("SELECT k FROM v", &[]),
         ("DROP TABLE mine", &["delete --topic mine"]),
         (
             "INSERT INTO payments VALUES ('east', 5)",

@@ -2,8 +2,10 @@
 //! the console's route.
 
 mod console;
+mod entrances;
 mod failures;
 mod listener;
+mod managing;
 mod tables;
 mod values;
 mod views;

@@ -52,8 +52,58 @@ fn read_on_its_topic_is_enough_for_a_table() {
     );
     let notices = cluster.responses.lock().unwrap().pop().unwrap();
     assert!(
+        notices.contains("an upstream job is paused or stopped") && !notices.contains("sales"),
+        "{notices}"
+    );
+    cluster.shell("bob", "default", "SELECT v FROM hr_sum");
+    let notices = cluster.responses.lock().unwrap().pop().unwrap();
+    assert!(
         notices.contains("job 'totals' of pool 'sales' is paused or stopped"),
         "{notices}"
+    );
+    let definitions = "SELECT matviewname, definition FROM pg_matviews";
+    assert_eq!(cluster.psql(GUEST, "hr", definitions), "hr_sum|\n");
+    assert_eq!(
+        cluster.psql("bob", "hr", definitions),
+        format!("hr_sum|{sum}\n")
+    );
+
+    // A reader changes nothing, and a plain view gives no right on its table.
+    let create = "CREATE TABLE hr_t (k INT PRIMARY KEY, n INT); INSERT INTO hr_t VALUES (1, 1); UPDATE hr_t SET n = 2; CREATE VIEW hr_v AS SELECT n FROM hr_t";
+    assert!(
+        cluster
+            .psql("bob", "hr", create)
+            .ends_with("UPDATE 1\nCREATE VIEW\n")
+    );
+    for topic in ["hr_v", "_flow.hr.tables", "hr_t"] {
+        let response = cluster.psql(GUEST, "hr", "SELECT * FROM hr_v");
+        assert!(
+            response.starts_with("failed") && response.contains(topic),
+            "{response}"
+        );
+        broker.admin(&format!("acl allow {GUEST} read --topic {topic}"));
+        cluster.psql(GUEST, "hr", "SHOW TABLES");
+    }
+    for sql in [
+        "UPDATE hr_t SET n = 3",
+        "DELETE FROM hr_t",
+        "ALTER TABLE hr_t ADD m INT",
+        "CREATE OR REPLACE VIEW hr_v AS SELECT k FROM hr_t",
+        "DROP VIEW hr_v",
+    ] {
+        assert!(cluster.psql(GUEST, "hr", sql).contains("42501"), "{sql}");
+        assert!(
+            cluster.shell(GUEST, "hr", sql).starts_with("failed"),
+            "{sql}"
+        );
+    }
+    assert_eq!(
+        cluster.shell(
+            GUEST,
+            "hr",
+            "CREATE VIEW own AS SELECT n FROM hr_v; SELECT * FROM own"
+        ),
+        "n\n2\n"
     );
 }
 

@@ -1,7 +1,5 @@
-//! Restricts the tables that a user of the console may declare. Anything that is not allowed here
+//! Restricts the tables that a remote client's streaming query may read. Anything that is not allowed here
 //! would use the worker's files, network or permissions.
-
-use std::collections::BTreeSet;
 
 use flow_connect::tables::capabilities;
 use flow_connector_api::table::ConsoleAccess;
@@ -39,26 +37,35 @@ const KAFKA_PREFIXES: [&str; 15] = [
 ];
 
 /// Refuses a plan that reads anything but generated rows and readable topics of the worker's own
-/// cluster.
+/// cluster. Only the console has `rights`; other clients read with the credentials of `cluster`.
 pub(super) fn confine(
     plan: &mut Plan,
     cluster: &ClusterConfig,
-    rights: &Rights,
+    rights: Option<&Rights>,
 ) -> Result<(), String> {
+    let place = if rights.is_some() {
+        "the console"
+    } else {
+        "this listener"
+    };
     if plan.lookups().next().is_some() {
-        return Err("the console cannot run lookup joins".to_owned());
+        return Err(format!("{place} cannot run lookup joins"));
     }
     for source in &mut plan.sources {
         let table = &mut source.table;
         kafka::default_to(&mut table.options, cluster);
         match capabilities(table).map(|it| it.console) {
             Some(ConsoleAccess::GeneratedRows) => check_generated(table),
-            Some(ConsoleAccess::Topics) => check_topics(table, cluster, &rights.topics).map(|()| {
-                *table = registry::with_own_registry(table, cluster, Some(&rights.schemas()))
+            Some(ConsoleAccess::Topics) => check_topics(table, cluster, rights, place).map(|()| {
+                *table = registry::with_own_registry(
+                    table,
+                    cluster,
+                    rights.map(Rights::schemas).as_ref(),
+                )
             }),
-            Some(ConsoleAccess::Refused) | None => Err(
-                "the console reads only 'kafka', 'upsert-kafka' and 'datagen' tables".to_owned(),
-            ),
+            Some(ConsoleAccess::Refused) | None => Err(format!(
+                "{place} reads only 'kafka', 'upsert-kafka' and 'datagen' tables"
+            )),
         }
         .map_err(|cause| format!("table `{}`: {cause}", table.name))?;
     }
@@ -77,7 +84,8 @@ fn check_generated(table: &Table) -> Result<(), String> {
 fn check_topics(
     table: &Table,
     cluster: &ClusterConfig,
-    readable: &BTreeSet<String>,
+    rights: Option<&Rights>,
+    place: &str,
 ) -> Result<(), String> {
     for (key, _) in table.options.iter() {
         let name = key
@@ -85,19 +93,21 @@ fn check_topics(
             .filter(|it| it.starts_with("avro-"))
             .unwrap_or(key);
         if !KAFKA_OPTIONS.contains(&key) && !KAFKA_PREFIXES.iter().any(|it| name.starts_with(it)) {
-            return Err(format!("option '{key}' is not allowed in the console"));
+            return Err(format!("option '{key}' is not allowed in {place}"));
         }
     }
     let named = kafka::cluster_config(&table.options)?.bootstrap;
     if named.is_empty() || !named.iter().all(|it| cluster.bootstrap.contains(it)) {
         let servers = Vec::from_iter(cluster.bootstrap.iter().map(ToString::to_string));
         return Err(format!(
-            "the console reads only its own cluster; set 'properties.bootstrap.servers' = '{}', or leave it out",
+            "{place} reads only its own cluster; set 'properties.bootstrap.servers' = '{}', or leave it out",
             servers.join(",")
         ));
     }
     let mut topics = kafka::list(table.options.required("topic")?);
-    match topics.find(|topic| is_internal(topic) || !readable.contains(*topic)) {
+    match topics
+        .find(|topic| is_internal(topic) || rights.is_some_and(|it| !it.topics.contains(*topic)))
+    {
         Some(topic) => Err(format!(
             "topic '{topic}' does not exist, or you may not read it"
         )),

@@ -1,37 +1,44 @@
-//! Statements that write. They may have Flink's syntax, so they are passed on as text.
+//! The statements that the [`Interpreter`] runs. They may have Flink's syntax, so they are passed on as text.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, AsArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{SetExpr, Statement, TableObject};
 use datafusion::sql::sqlparser::dialect::GenericDialect;
-use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::tokenizer::{Location, Token, Tokenizer};
+use futures::future::BoxFuture;
 use futures::{Sink, SinkExt, StreamExt};
 use pgwire::api::ClientInfo;
-use pgwire::api::results::Tag;
+use pgwire::api::portal::{Format, Portal};
+use pgwire::api::results::{Response, Tag};
 use pgwire::error::{ErrorInfo, PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::response::TransactionStatus;
 use postgres_types::Type;
 
 use super::data_type::postgres_type;
-use super::prepared::{parameter_index, placeholder_index};
-use super::session::Session;
+use super::encode;
+use super::prepared::{Prepared, described_fields, parameter_index, placeholder_index};
+use super::session::{Session, check_transaction};
+use crate::engine::in_zone;
 use crate::erased::Erased;
 use crate::error::code;
 use crate::text::text;
-use crate::{Error, Progress, Result, Writer, columns, syntax};
+use crate::{Call, Error, Interpreter, Modification, Reply, Result, columns, syntax};
 
 /// The size limit of a statement with the values of its parameters, each of which it may repeat.
 const BOUND_BYTES_MAX: usize = 4 * syntax::REQUEST_BYTES_MAX;
 
+/// The first words of the statements that concern a connection, unless a string follows.
+const CONNECTION_VERBS: &str = "ABORT BEGIN CLOSE COMMIT COPY DEALLOCATE DECLARE DISCARD END FETCH RELEASE RESET ROLLBACK SAVEPOINT SET START UNLISTEN";
+
 /// One statement of a client.
 pub(super) enum Request {
     Read(Erased<Statement>),
-    Write(String),
+    Interpreted(String),
 }
 
 /// Returns the tokens other than space and comments, with their byte ranges; none if the text is
@@ -60,35 +67,29 @@ fn tokens(sql: &str) -> Vec<(Token, Range<usize>)> {
         .collect()
 }
 
-/// Splits a message into statements, and parses those that only read.
-pub(super) fn requests(sql: &str) -> Result<Vec<Request>> {
-    let reads = |sql: &str| -> Result<Vec<Request>> {
-        Ok(syntax::parse(sql)?
-            .into_iter()
-            .map(|it| Request::Read(Erased::new(it)))
-            .collect())
-    };
-    let (mut requests, mut parsed_to) = (Vec::new(), 0);
+/// Splits a message into statements. Text that has no tokens is left whole for the parser.
+pub(super) fn split(sql: &str) -> Vec<&str> {
     let tokens = tokens(sql);
-    for statement in tokens.split_inclusive(|(token, _)| *token == Token::SemiColon) {
-        if let [(Token::Word(verb), first), .., (last, range)] = statement
-            && matches!(
-                verb.keyword,
-                Keyword::CREATE | Keyword::DROP | Keyword::INSERT
-            )
-        {
-            requests.extend(reads(&sql[parsed_to..first.start])?);
-            // A hint may follow the last token.
-            parsed_to = if *last == Token::SemiColon {
-                range.start
-            } else {
-                sql.len()
-            };
-            requests.push(Request::Write(sql[first.start..parsed_to].to_owned()));
-        }
-    }
-    requests.extend(reads(&sql[parsed_to..])?);
-    Ok(requests)
+    let statements = tokens.split_inclusive(|(token, _)| *token == Token::SemiColon);
+    let texts = statements.filter_map(|statement| match statement {
+        [] | [(Token::SemiColon, _)] => None,
+        [(_, first), .., (Token::SemiColon, last)] => Some(&sql[first.start..last.start]),
+        // A hint may follow the last token.
+        [(_, first), ..] => Some(&sql[first.start..]),
+    });
+    texts.chain(tokens.is_empty().then_some(sql)).collect()
+}
+
+fn concerns_connection(statement: &str) -> bool {
+    let (verb, rest) = statement.split_at(
+        statement
+            .find(|c: char| !c.is_ascii_alphabetic())
+            .unwrap_or(statement.len()),
+    );
+    CONNECTION_VERBS
+        .split(' ')
+        .any(|it| it.eq_ignore_ascii_case(verb))
+        && !rest.trim_start().starts_with('\'')
 }
 
 /// Returns the index and the byte range of each use of a parameter.
@@ -112,7 +113,7 @@ fn literal(array: &dyn Array, row: usize) -> Result<String> {
             format!("ARRAY[{}]", items.collect::<Result<Vec<_>>>()?.join(", "))
         }
         DataType::Float32 | DataType::Float64 => format!("CAST('{text}' AS DOUBLE)"),
-        DataType::Timestamp(_, Some(_)) => format!("CAST('{text}' AS TIMESTAMP_LTZ)"),
+        DataType::Timestamp(_, Some(_)) => format!("CAST('{text}' AS TIMESTAMPTZ)"),
         other if other.is_numeric() || *other == DataType::Boolean => format!("({text})"),
         _ => format!("'{}'", text.replace('\'', "''")),
     })
@@ -145,20 +146,33 @@ pub(super) fn notice(message: &str) -> PgWireBackendMessage {
 }
 
 impl Session {
-    fn writer(&self) -> Result<&dyn Writer> {
-        self.writer.as_deref().ok_or_else(|| {
-            Error::new(code::READ_ONLY, "this listener is read-only; start it with --postgres-writes on, or use `thalweg-flow sql`")
+    pub(super) fn interpreter(&self) -> &dyn Interpreter {
+        self.interpreter
+            .as_deref()
+            .expect("only a session with one has such a request")
+    }
+
+    /// Parses a part of a message, unless it is one for the interpreter.
+    pub(super) fn requests<'s>(&'s self, sql: &'s str) -> BoxFuture<'s, Result<Vec<Request>>> {
+        Box::pin(async move {
+            if self.interpreter.is_some()
+                && !concerns_connection(sql)
+                && !self.interpreter().is_query(sql).await?
+            {
+                return Ok(vec![Request::Interpreted(sql.to_owned())]);
+            }
+            let parsed = syntax::parse(sql)?.into_iter();
+            Ok(parsed.map(|it| Request::Read(Erased::new(it))).collect())
         })
     }
 
     /// Returns the types of a statement's parameters. One that the client has not declared has the
-    /// type of the column that it fills, or else is text.
-    pub(super) async fn parameters_of_write(
+    /// type of the column that it fills or is compared with, or else is text.
+    pub(super) async fn parameters_of_text(
         &self,
         sql: &str,
         mut types: Vec<Option<Type>>,
     ) -> Result<Vec<Type>> {
-        self.writer()?;
         let count = placeholders(sql).map(|(index, _)| index + 1).max();
         types.resize(types.len().max(count.unwrap_or(0)), None);
         for declared in &mut types {
@@ -191,45 +205,78 @@ impl Session {
                 }
             }
         }
+        if types.contains(&None)
+            && let Ok(modification) = Modification::parse(sql)
+        {
+            let inferred = modification.parameter_types(&self.engine).await?;
+            for (slot, number) in types.iter_mut().zip(1..).filter(|it| it.0.is_none()) {
+                *slot = inferred.get(&format!("${number}")).map(postgres_type);
+            }
+        }
         Ok(types
             .into_iter()
             .map(|it| it.unwrap_or(Type::TEXT))
             .collect())
     }
 
-    pub(super) async fn write<C>(&self, client: &mut C, sql: String) -> PgWireResult<Tag>
+    fn check_writable(&self, status: TransactionStatus) -> Result<()> {
+        if !self.interpreter().allows_writes() {
+            Err(Error::new(
+                code::READ_ONLY,
+                "this listener is read-only; start it with --postgres-writes on, or use `thalweg-flow sql`",
+            ))
+        } else if self.settings.is_read_only() {
+            Err(Error::new(
+                code::READ_ONLY,
+                "this session is read-only; SET default_transaction_read_only = off",
+            ))
+        } else if status != TransactionStatus::Idle {
+            Err(Error::new(
+                code::ACTIVE_TRANSACTION,
+                "a write cannot be rolled back, so it cannot run inside a transaction block; turn on the client's autocommit",
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Runs a statement. The simple protocol has no portal.
+    pub(super) async fn interpret<C>(
+        &self,
+        client: &mut C,
+        sql: &str,
+        portal: Option<&Portal<Arc<Prepared>>>,
+    ) -> PgWireResult<Response>
     where
         C: ClientInfo + Sink<PgWireBackendMessage> + Unpin,
         PgWireError: From<C::Error>,
     {
-        let writer = self.writer()?;
-        if self.settings.is_read_only() {
-            return Err(Error::new(
-                code::READ_ONLY,
-                "this session is read-only; SET default_transaction_read_only = off",
-            )
-            .into());
-        } else if client.transaction_status() != TransactionStatus::Idle {
-            return Err(Error::new(code::ACTIVE_TRANSACTION, "a write cannot be rolled back, so it cannot run inside a transaction block; turn on the client's autocommit").into());
-        }
-
-        let mut progress = writer.start(sql, self.settings.zone().name());
-        loop {
-            match progress.next().await {
-                Some(Progress::Notice(message)) => client.send(notice(&message)).await?,
-                Some(Progress::Completed(tag)) => return Ok(Tag::new(&tag)),
-                Some(Progress::Denied(cause)) => return Err(Error::denied(cause).into()),
-                Some(Progress::Failed(cause)) => {
-                    return Err(Error::new(code::INVALID, cause).into());
-                }
-                None => {
-                    return Err(Error::new(
-                        code::INTERNAL,
-                        "the statement has panicked; see the log",
-                    )
-                    .into());
-                }
+        check_transaction(client.transaction_status(), None)?;
+        let ((notices, mut received), zone) =
+            (futures::channel::mpsc::unbounded(), self.settings.zone());
+        let call = Call {
+            zone: zone.name(),
+            may_write: self.check_writable(client.transaction_status()),
+            notices,
+        };
+        let forward = async {
+            while let Some(message) = received.next().await {
+                client.send(notice(&message)).await?;
             }
-        }
+            PgWireResult::Ok(())
+        };
+        let (reply, forwarded) =
+            futures::future::join(self.interpreter().run(sql, call), forward).await;
+        forwarded?;
+        Ok(match reply? {
+            Reply::Completed(tag) => Response::Execution(Tag::new(&tag)),
+            Reply::Rows(batches) => {
+                let fields = match portal {
+                    Some(portal) => described_fields(portal, &batches.schema())?,
+                    None => encode::fields(&batches.schema(), &Format::UnifiedText)?,
+                };
+                Response::Query(encode::response(fields, in_zone(batches, zone)))
+            }
+        })
     }
 }

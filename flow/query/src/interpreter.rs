@@ -1,0 +1,58 @@
+//! The interface through which the PostgreSQL listener passes on all that is not a plain query.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use futures::TryStreamExt;
+use futures::channel::mpsc::UnboundedSender;
+use futures::stream::BoxStream;
+
+use crate::{Error, RecordBatch, Result};
+
+/// The rows of a result.
+#[doc(hidden)]
+pub type Batches = datafusion::execution::SendableRecordBatchStream;
+
+/// Makes a result of batches with this schema.
+#[doc(hidden)]
+pub fn batches(schema: SchemaRef, batches: BoxStream<'static, Result<RecordBatch>>) -> Batches {
+    Box::pin(RecordBatchStreamAdapter::new(schema, batches.err_into()))
+}
+
+/// Runs the statements of one session.
+#[doc(hidden)]
+#[async_trait]
+pub trait Interpreter: Send + Sync {
+    /// Returns one with the same rights and an empty session.
+    fn new_session(&self) -> Arc<dyn Interpreter>;
+    /// Whether its statements may change the cluster.
+    fn allows_writes(&self) -> bool;
+    /// Whether it leaves a statement to the engine.
+    async fn is_query(&self, sql: &str) -> Result<bool>;
+    /// Returns a batch with the columns of a statement that has rows, and runs nothing.
+    async fn describe(&self, sql: &str) -> Result<Option<RecordBatch>>;
+    /// Runs a statement up to its first rows.
+    async fn run(&self, sql: &str, call: Call) -> Result<Reply>;
+}
+
+/// The state of the connection on which a statement runs.
+#[doc(hidden)]
+pub struct Call {
+    /// The name of its time zone.
+    pub zone: &'static str,
+    /// The error for a statement that would change the cluster, if it must not.
+    pub may_write: Result<(), Error>,
+    /// Takes messages for the user.
+    pub notices: UnboundedSender<String>,
+}
+
+/// What a statement returns.
+#[doc(hidden)]
+pub enum Reply {
+    /// Its command tag.
+    Completed(String),
+    /// Its rows.
+    Rows(Batches),
+}

@@ -1,0 +1,69 @@
+//! The views that a cluster stores. Their names mean the cluster's tables, whatever a script declares.
+
+use std::mem::take;
+
+use super::Planner;
+use crate::ast::{Name, Object, Statement};
+use crate::{Result, fail, parse};
+
+/// How many views may be on top of each other.
+const DEPTH_MAX: usize = 16;
+/// A view that fails is tried again with its names in lower case, which doubles the work at each level.
+const FOLDED_DEPTH_MAX: usize = 6;
+
+impl Planner<'_> {
+    /// Plans the view that was imported under a name, if that name means one.
+    pub(super) fn stored_view(&mut self, name: &Name) -> Option<Result<usize>> {
+        let text = self.cluster.views.get(&self.namespaces.path(name));
+        let text = text.filter(|_| self.lookup(name).is_err())?.clone();
+        let names = (
+            take(&mut self.catalog),
+            take(&mut self.with),
+            take(&mut self.namespaces),
+        );
+        self.cluster.view_depth += 1;
+        let planned = self.plan_view(name, &text);
+        self.cluster.view_depth -= 1;
+        (self.catalog, self.with, self.namespaces) = names;
+        Some(planned.or_else(|error| {
+            fail(
+                name.position,
+                format!("view `{}`: {}", name.text, error.message),
+            )
+        }))
+    }
+
+    fn plan_view(&mut self, name: &Name, text: &str) -> Result<usize> {
+        let mut parser = parse::statements(text)?.pop().unwrap_or_default();
+        if self.cluster.view_depth > DEPTH_MAX {
+            return fail(
+                name.position,
+                format!("views are nested more than {DEPTH_MAX} deep"),
+            );
+        } else if parser.ambiguous_comment.is_some() {
+            return fail(name.position, "jobs do not have its operator # or //");
+        }
+        self.cluster.note_metadata(&parser);
+        self.cluster.divides |= parser.divides() && !self.cluster.retracts_errors;
+        self.rows_of_declaration(name, parser.lenient())
+            .or_else(|error| match self.cluster.view_depth <= FOLDED_DEPTH_MAX {
+                true => self
+                    .rows_of_declaration(name, parser.folded())
+                    .or(Err(error)),
+                false => Err(error),
+            })
+    }
+
+    fn rows_of_declaration(&mut self, name: &Name, mut parser: parse::Parser) -> Result<usize> {
+        self.with.clear();
+        let Statement::Create {
+            object: Object::View(columns, mut query),
+            ..
+        } = parser.statement()?
+        else {
+            return fail(name.position, "expected CREATE VIEW");
+        };
+        let node = self.unordered(&mut query)?;
+        self.rename(node, &columns)
+    }
+}

@@ -1,0 +1,158 @@
+//! `UPDATE` and `DELETE`. A query finds the rows, and they are written once all of them are known.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use flow_connector_api::table::{Context, Sink};
+use flow_kafka::table::{self as kafka, KafkaConnector, registry};
+use flow_model::{Kind, Row, Value, Zone, codec};
+use flow_plan::{Column, Table};
+use flow_query::{Error, Modification};
+use flow_state::Result;
+use flow_state::epoch::Epoch;
+use futures::TryStreamExt;
+use thalweg_client::Producer;
+use thalweg_model::acl::Operation;
+use tokio::task::block_in_place;
+
+use super::{Change, Failure, Needs};
+
+/// The memory for the records and keys of one statement.
+const BYTES_MAX: usize = 64 << 20;
+
+/// Fails unless an update has kept the key of its row, and the columns that must have values.
+fn check_row(table: &Table, row: &[Value], old_key: &[Value]) -> Result<(), Error> {
+    if let Some((at, _)) = table
+        .primary_key
+        .iter()
+        .zip(old_key)
+        .find(|(at, old)| row[**at] != **old)
+    {
+        let name = &table.columns[*at].name;
+        return Err(Error::unsupported(format!(
+            "UPDATE of the key column `{name}` is not supported; INSERT the new row, and DELETE the old one"
+        )));
+    }
+    match table
+        .columns
+        .iter()
+        .zip(row)
+        .find(|(column, value)| !column.nullable && value.is_null())
+    {
+        Some((column, _)) => Err(Error::invalid(format!(
+            "column `{}` is NOT NULL, but the row has no value for it",
+            column.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+impl Change {
+    pub(super) async fn modify(&self, sql: &str, zone: Zone) -> Result<String, Failure> {
+        let (statement, engine) = (Modification::parse(sql)?, &self.shared.engine);
+        let (verb, kind) = if statement.deletes() {
+            ("DELETE", Kind::Delete)
+        } else {
+            ("UPDATE", Kind::Insert)
+        };
+        let (schema, name) = statement.target(engine).await?;
+        self.require(Needs::of("Modify", &name).topic(&[Operation::Read, Operation::Write], &name))
+            .await?;
+        let lock = self.shared.cached.turns.of_table(&name);
+        let _turn = lock.write().await;
+        let table = self.keyed_table(verb, &schema, &name).await?;
+        // The query must know each column that the new records will have.
+        self.shared.cached.expire();
+
+        let fields = Vec::from_iter(table.columns.iter().map(Column::field));
+        let key = Vec::from_iter(table.primary_key.iter().map(|at| fields[*at].clone()));
+        let (notices, mut chunks) = statement.rows(engine, &fields, &key, zone).await?;
+        notices
+            .iter()
+            .for_each(|it| self.notice(format!("warning: {it}")));
+        let (mut sink, mut keys, mut key_bytes) = (self.open_sink(&table)?, HashSet::new(), 0);
+        while let Some(chunk) = chunks.try_next().await? {
+            let mut rows = Vec::new();
+            for mut values in chunk {
+                let old_key = values.split_off(fields.len());
+                if kind.adds() {
+                    check_row(&table, &values, &old_key)?;
+                }
+                // A join can find a row several times.
+                let old_key = codec::to_bytes(&old_key);
+                let size = old_key.len() + size_of_val(&old_key);
+                if keys.insert(old_key) {
+                    key_bytes += size;
+                    rows.push(Row { kind, values });
+                }
+            }
+            block_in_place(|| sink.write(rows))?;
+            if sink.buffered_bytes() + key_bytes > BYTES_MAX {
+                let limit = BYTES_MAX >> 20;
+                return Err(Error::invalid(format!("{verb} would write more than {limit} MB, and has changed nothing; run it for ranges of the key")).into());
+            }
+        }
+        self.send(sink).await?;
+        Ok(format!("{verb} {}", keys.len()))
+    }
+
+    /// Returns the stored columns of a table whose rows can be replaced.
+    async fn keyed_table(&self, verb: &str, schema: &str, name: &str) -> Result<Table> {
+        let entry = self
+            .own_table(verb, name)
+            .await?
+            .filter(|it| it.job == schema);
+        let entry = entry.ok_or_else(|| {
+            format!(
+                "{verb} is not supported for `{schema}.{name}`, which is no table of CREATE TABLE"
+            )
+        })?;
+        let mut table = entry.published.to_table(name)?;
+        if table.primary_key.is_empty() {
+            return Err(format!("{verb} is not supported for `{name}`, whose rows are records that never change; it needs a table with a PRIMARY KEY").into());
+        }
+        for at in &mut table.primary_key {
+            *at = table.columns[..*at]
+                .iter()
+                .filter(|it| it.metadata.is_none())
+                .count();
+        }
+        table.columns.retain(|it| it.metadata.is_none());
+        Ok(table)
+    }
+
+    fn open_sink(&self, table: &Table) -> Result<impl Sink> {
+        let cluster = &self.shared.catalog.cluster;
+        let mut table = registry::with_url_of_process(table, &cluster.properties);
+        kafka::set_servers(&mut table.options, cluster);
+        table.options.set(flow_sql::MARKS_CHANGES, "true");
+        table
+            .options
+            .set("sink.delivery-guarantee", "at-least-once");
+        let context = Context {
+            runtime: self.shared.environment.runtime.clone(),
+            job: "update".to_owned(),
+            home: None,
+            defaults: cluster.clone(),
+            generation: None,
+            threads: 1,
+            input_bytes: 0,
+            zone: Zone::UTC,
+        };
+        block_in_place(|| KafkaConnector::sink(&table, &context))
+    }
+
+    /// Writes the records, unless the client has canceled the statement while its query ran.
+    async fn send(&self, mut sink: impl Sink) -> Result<()> {
+        if self.messages.is_closed() {
+            return Err(flow_state::Error::Stopped);
+        }
+        let mut epoch = Epoch::default();
+        sink.flush(&mut epoch)?;
+        for (_, batches) in epoch.batches {
+            let client = Arc::clone(self.shared.catalog.client().await?);
+            Producer::idempotent(client).await?.send(batches).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,128 @@
+//! `UPDATE`, `DELETE`, `ADD COLUMN`, plain views and metadata columns, beyond what each entrance is
+//! tested with.
+
+use super::{Cluster, PAYMENTS, REVENUE};
+use crate::connectors::postgres::Connection;
+
+#[test]
+fn an_update_keeps_the_values_that_it_does_not_set() {
+    let cluster = Cluster::start("");
+    let session = Connection::open(&cluster.postgres);
+    for (name, format, digits) in [("a", "avro-confluent", 6), ("j", "json", 9)] {
+        session.sql(&format!(
+            r"CREATE TABLE {name} (p INT METADATA FROM 'partition' VIRTUAL, k TEXT, d DATE, n TINYINT, b BOOLEAN, f FLOAT, g DOUBLE, x DECIMAL(38, 10), y BYTES,
+                t TIME(0), s TIMESTAMP({digits}), z TIMESTAMP_LTZ(3), l ARRAY<DECIMAL(4, 1)>, m MAP<STRING, INT>, r ROW<a INT, b ARRAY<STRING>>, PRIMARY KEY (d, k))
+                WITH ('value.format' = '{format}', 'partitions' = '3');
+            INSERT INTO {name} VALUES ('é', '1969-12-31', 1, true, 0.1, 1e300, 1234567890123456789012345678.0123456789, '\x00ff', '23:59:59',
+                '1969-12-31 23:59:59.123456789', '2025-01-01 00:00:00.5+02', ARRAY[1.5, NULL], MAP['a', 1], ROW(1, ARRAY['x']));
+            INSERT INTO {name} (k, d, n) VALUES ('', '2025-01-01', 1)"
+        ));
+        let all = format!("SELECT * FROM {name} ORDER BY k");
+        let before = cluster.shell(&all).succeeds();
+        let twice = format!(
+            "UPDATE {name} SET n = n + 1, k = k; UPDATE {name} SET n = n - 1, b = b, f = f, g = g, x = x, y = y, t = t, z = z, l = l, m = m, r = r"
+        );
+        assert_eq!(cluster.psql(&twice).succeeds(), "UPDATE 2\nUPDATE 2\n");
+        cluster
+            .psql(&format!("UPDATE {name} SET n = 128"))
+            .fails_with("column `n`");
+        assert_eq!(cluster.shell(&all).succeeds(), before);
+        assert_eq!(
+            cluster
+                .psql(&format!("DELETE FROM {name}; {all}"))
+                .succeeds(),
+            "DELETE 2\n"
+        );
+    }
+}
+
+#[test]
+fn concurrent_updates_with_parameters_all_count() {
+    let cluster = Cluster::start("");
+    cluster.psql(&format!("{PAYMENTS}; CREATE TABLE t (id INT PRIMARY KEY, n BIGINT, last INT); INSERT INTO t VALUES (1, 0, 0)")).succeeds();
+    let client = async |number: i32| {
+        let url = format!("{}?user=any", cluster.postgres);
+        let (client, connection) = tokio_postgres::connect(&url, tokio_postgres::NoTls)
+            .await
+            .unwrap();
+        tokio::spawn(connection);
+        for _ in 0..3 {
+            let update = "UPDATE t SET n = n + $1, last = $2 WHERE id = $3";
+            assert_eq!(
+                client
+                    .execute(update, &[&2_i64, &number, &1_i32])
+                    .await
+                    .unwrap(),
+                1
+            );
+        }
+        let window = "SELECT count(*) FROM TUMBLE(TABLE payments, DESCRIPTOR(_timestamp), INTERVAL '1' DAY) WHERE shop = $1 GROUP BY window_start, window_end";
+        assert_eq!(
+            client
+                .query_one(window, &[&"south"])
+                .await
+                .unwrap()
+                .get::<_, i64>(0),
+            1
+        );
+    };
+    cluster
+        .broker
+        .runtime
+        .block_on(futures::future::join_all((0..4).map(client)));
+    assert_eq!(cluster.psql("SELECT n FROM t").succeeds(), "24\n");
+}
+
+#[test]
+fn psql_lists_views_and_their_readers_get_the_notices_of_their_tables() {
+    let cluster = Cluster::start("");
+    let query = "SELECT shop FROM revenue ORDER BY cents";
+    cluster
+        .psql(&format!(
+            "{PAYMENTS}; CREATE MATERIALIZED VIEW {REVENUE}; CREATE VIEW shops AS {query}"
+        ))
+        .succeeds();
+    for (sql, expected) in [
+        (r"\dm", "public|revenue|materialized view|thalweg"),
+        (r"\dv", "public|shops|view|thalweg"),
+        (r"\dt", "public|payments|table|thalweg"),
+        (r"\d+ shops", "shop|text||||plain|"),
+        ("SELECT pg_get_viewdef('shops'::regclass, true)", query),
+        (
+            "SHOW CREATE VIEW shops",
+            &format!(r#"CREATE VIEW "shops" ("shop") AS {query}"#),
+        ),
+    ] {
+        assert_eq!(cluster.psql(sql).succeeds().trim(), expected);
+    }
+    cluster
+        .psql("CREATE MATERIALIZED VIEW top AS SELECT shop FROM shops")
+        .succeeds();
+    cluster.psql("CREATE OR REPLACE MATERIALIZED VIEW revenue AS SELECT shop, count(*) AS cents FROM top GROUP BY shop").fails_with("its own table");
+    cluster.flow("pause revenue").succeeds();
+    cluster.becomes_with_notice(
+        "SELECT * FROM shops",
+        "south\nnorth\n",
+        "job 'revenue' is paused",
+    );
+}
+
+#[test]
+fn a_view_follows_metadata_and_gets_an_added_column_when_it_is_replaced() {
+    let cluster = Cluster::start("num.partitions=1");
+    let view = "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT _offset AS o, * FROM t";
+    cluster
+        .psql(&format!(
+        "CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (1, 1), (2, 2); {view};
+        ALTER TABLE t ADD note TEXT; UPDATE t SET note = 'x' WHERE id = 1"
+    ))
+        .succeeds();
+    cluster.becomes("SELECT * FROM v ORDER BY id", "2|1|1\n1|2|2\n");
+    cluster.psql(view).succeeds();
+    for from in ["v", "(SELECT _offset AS o, * FROM t) q"] {
+        cluster.becomes(
+            &format!("SELECT * FROM {from} ORDER BY id"),
+            "2|1|1|x\n1|2|2|\n",
+        );
+    }
+}
