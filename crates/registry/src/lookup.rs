@@ -143,7 +143,7 @@ impl Registry {
             );
             // Cache no hash yet: during an import, a referenced schema may arrive after the one
             // that refers to it.
-            if kept.get().is_none() && self.imports(subject, own).is_err() {
+            if kept.get().is_none() && self.with_imports(subject, own, false, |_| Ok(())).is_err() {
                 return false;
             }
             *kept.get_or_init(|| parse(own).map(|it| hash(it.identity()))) == wanted_hash

@@ -16,6 +16,10 @@ use crate::state::Registry;
 struct Imports<'a> {
     list: Vec<Import<'a>>,
     seen: BTreeSet<(&'a str, &'a str, i32)>,
+    names: BTreeSet<&'a str>,
+    /// Whether each schema is imported even if an earlier reference has the same name.
+    keeps_namesakes: bool,
+    has_skipped: bool,
     bytes: usize,
     /// Whether a soft-deleted version counts as missing, as it does for a new schema.
     needs_live: bool,
@@ -78,6 +82,10 @@ impl Registry {
             let found = found.ok_or_else(|| {
                 format!("the reference to version {number} of subject '{name}' is not registered")
             })?;
+            if !into.names.insert(&reference.name) && !into.keeps_namesakes {
+                into.has_skipped = true;
+                continue;
+            }
             // Avro imports types, whatever the reference is called.
             let alias = if schema.schema_type.is_some() {
                 reference.name.as_str()
@@ -105,14 +113,29 @@ impl Registry {
         Ok(())
     }
 
-    pub(crate) fn imports<'a>(
-        &'a self,
+    /// Calls `parse` with a schema's imports. As in Confluent's registry and serializers, the first
+    /// reference with a name hides later ones, depth first. A schema that needs a hidden one gets all.
+    pub(crate) fn with_imports<T>(
+        &self,
         subject: &str,
-        schema: &'a Schema,
-    ) -> Checked<Vec<Import<'a>>> {
-        let mut imports = Imports::default();
-        self.collect(subject, schema, 0, &mut imports)?;
-        Ok(imports.list)
+        schema: &Schema,
+        needs_live: bool,
+        parse: impl Fn(&[Import<'_>]) -> Checked<T>,
+    ) -> Checked<T> {
+        let collect = |keeps_namesakes| {
+            let mut imports = Imports {
+                keeps_namesakes,
+                needs_live,
+                ..Imports::default()
+            };
+            self.collect(subject, schema, 0, &mut imports)
+                .map(|()| imports)
+        };
+        let imports = collect(false)?;
+        match parse(&imports.list) {
+            Err(error) if imports.has_skipped => parse(&collect(true)?.list).or(Err(error)),
+            parsed => parsed,
+        }
     }
 
     pub(crate) fn parse(
@@ -121,12 +144,17 @@ impl Registry {
         schema: &Schema,
         style: Style,
     ) -> Checked<Arc<Parsed>> {
-        let mut imports = Imports {
-            needs_live: style.is_new,
-            ..Imports::default()
-        };
-        self.collect(subject, schema, 0, &mut imports)?;
-        let imports = imports.list;
+        self.with_imports(subject, schema, style.is_new, |imports| {
+            self.parse_cached(schema, imports, style)
+        })
+    }
+
+    fn parse_cached(
+        &self,
+        schema: &Schema,
+        imports: &[Import<'_>],
+        style: Style,
+    ) -> Checked<Arc<Parsed>> {
         let texts = imports.iter().flat_map(|it| [it.name, it.text]);
         let texts = texts.chain([schema.format(), &schema.schema]);
         let inputs = (style, texts.map(str::to_owned).collect());
@@ -136,7 +164,7 @@ impl Registry {
         let parsed = Arc::new(Parsed::new(
             schema.format(),
             &schema.schema,
-            &imports,
+            imports,
             style,
         )?);
         self.cache.put(inputs, &parsed);
@@ -183,8 +211,9 @@ impl Registry {
         if schema.format() != "AVRO" {
             return Ok(schema.schema.clone());
         }
-        let imports = self.imports(subject, schema).map_err(invalid)?;
-        let resolved = crate::avro::resolve(&schema.schema, &imports, Style::default());
+        let resolved = self.with_imports(subject, schema, false, |imports| {
+            crate::avro::resolve(&schema.schema, imports, Style::default())
+        });
         Ok(resolved.map_err(invalid)?.to_string())
     }
 }

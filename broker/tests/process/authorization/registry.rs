@@ -38,6 +38,7 @@ pub(super) const ROWS: &[Row] = &[
     ("GET /contexts", "", &[]),
     ("DELETE /contexts/.empty", "", GLOBAL),
     ("GET /v1/metadata/id", "", &[]),
+    ("GET /v1/metadata/version", "", &[]),
     ("POST /subjects/topic-key/versions", r#"{"schema":"\"int\"","metadata":{}}"#, &[topic(Write, "topic")]),
     ("GET /subjects/topic-key/metadata", "", DESCRIBE),
     ("PUT /config/alias", r#"{"alias":"topic-key"}"#, &[topic(AlterConfigs, "alias"), topic(Describe, "topic")]),

@@ -181,6 +181,11 @@ fn less_common_routes_and_parameters_match_confluent() {
             json!([{"context": ".", "id": 1}, {"context": ".c", "id": 1}]),
         ),
         (
+            "/v1/metadata/version",
+            "/version",
+            json!(env!("CARGO_PKG_VERSION")),
+        ),
+        (
             "/v1/metadata/id",
             "/scope/clusters/kafka-cluster",
             get(&broker, "/api/v1/cluster").ok()["id"].clone(),

@@ -86,6 +86,7 @@ pub(crate) fn routes(store: Arc<Store>) -> Router {
             post(subjects::check),
         )
         .route("/v1/metadata/id", get(settings::cluster))
+        .route("/v1/metadata/version", get(settings::version))
         .route("/config", config.clone())
         .route("/config/{subject}", config)
         .route("/mode", mode.clone())

@@ -21,6 +21,13 @@ pub(super) async fn cluster(call: Call) -> Reply {
     ))
 }
 
+/// A build does not know its commit.
+pub(super) async fn version(_: Call) -> Reply {
+    Ok(Json(
+        json!({"version": env!("CARGO_PKG_VERSION"), "commitId": "unknown"}),
+    ))
+}
+
 pub(super) async fn config(State(store): Shared, call: Call) -> Reply {
     access::require_to_read_settings(&call.caller, &call.subject)?;
     let state = store.current().await?;

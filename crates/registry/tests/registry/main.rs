@@ -9,6 +9,7 @@ mod identity;
 mod lenient;
 mod lifecycle;
 mod mutations;
+mod references;
 mod settings;
 mod takeover;
 
