@@ -49,7 +49,9 @@ pub(crate) fn adapt_to(memory: MemoryLimit) {
     }
 }
 
+// Only Linux enforces the limit on the address space that these tests set.
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use std::ffi::{CStr, c_char};
     use std::os::unix::process::ExitStatusExt;

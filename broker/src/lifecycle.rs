@@ -4,6 +4,7 @@ use std::cell::{Cell, OnceCell};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
+use thalweg_platform::platform;
 use tokio::sync::Notify;
 
 /// The phase of the broker.
@@ -66,7 +67,7 @@ pub(crate) fn exec_again() -> std::io::Error {
     let mut args = std::env::args_os();
     // An upgrade may have replaced the file. The path is preferred, because it names the process.
     let path = std::env::current_exe().ok().filter(|path| path.exists());
-    Command::new(path.unwrap_or_else(|| "/proc/self/exe".into()))
+    Command::new(path.unwrap_or_else(|| platform().running_program()))
         .arg0(args.next().unwrap_or_default())
         .args(args)
         .exec()

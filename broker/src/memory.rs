@@ -1,8 +1,7 @@
 //! The memory that the process may use, and the budgets that are shares of it.
 
-use std::fs;
-
 use rustix::process::{Resource, getrlimit};
+use thalweg_platform::installed_memory;
 use thalweg_replica::limits::TAIL_BYTES_MAX;
 
 use crate::limits::{
@@ -24,7 +23,7 @@ impl MemoryLimit {
         let bytes = setting.or_else(|| {
             let own = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
             own.into_iter()
-                .chain([thalweg_client::cgroup::memory_limit(), installed()])
+                .chain([thalweg_client::cgroup::memory_limit(), installed_memory()])
                 .flatten()
                 .min()
         });
@@ -92,13 +91,4 @@ impl MemoryLimit {
     pub(crate) fn compaction_keys(self) -> usize {
         self.0 / 8
     }
-}
-
-fn installed() -> Option<u64> {
-    let text = fs::read_to_string("/proc/meminfo").ok()?;
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
-    kib.checked_mul(1024)
 }

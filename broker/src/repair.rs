@@ -19,6 +19,7 @@ use thalweg_metadata::record::{
 };
 use thalweg_model::acl::{Operation, PatternType, Permission, ResourceType};
 use thalweg_model::{BrokerId, Now, Offset, ProducerId, ReplicaId};
+use thalweg_platform::platform;
 use thalweg_replica::{PartitionSpec, Shard, ShardConfig};
 
 use crate::clock::Clock;
@@ -89,7 +90,7 @@ pub(crate) fn replace_metadata_log(
     let name = format!("{}.{}", spec.directory(), random_uuid());
     let log = write_metadata_log(records, &data.path.join(&name), now.wall)
         .map_err(|failure| anyhow!("{}: {}", failure.what, failure.why.unwrap_or_default()))?;
-    rustix::fs::syncfs(File::open(&data.path)?)?;
+    platform().sync_file_system(&data.path)?;
     Ok(shard.replace_log(group, (name, log), voters.to_vec())?)
 }
 
@@ -322,7 +323,7 @@ fn append(path: &Path, text: &str) -> Result<()> {
     let write = || -> Result<()> {
         let mut file = File::options().create(true).append(true).open(path)?;
         file.write_all(text.as_bytes())?;
-        Ok(rustix::fs::syncfs(file)?)
+        Ok(platform().sync_file_system(path)?)
     };
     write().with_context(|| format!("cannot write {}", path.display()))
 }

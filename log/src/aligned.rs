@@ -3,7 +3,8 @@
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
-use memmap2::{Advice, MmapMut};
+use memmap2::MmapMut;
+use thalweg_platform::platform;
 
 use crate::disk::DIRECT_ALIGNMENT;
 use crate::limits::{HUGE_FROM_BYTES, HUGE_PAGE_BYTES};
@@ -31,8 +32,7 @@ impl Memory {
         if bytes >= HUGE_FROM_BYTES
             && let Ok(map) = MmapMut::map_anon(bytes.next_multiple_of(HUGE_PAGE_BYTES))
         {
-            // Only a hint: regular pages work too.
-            let _granted = map.advise(Advice::HugePage);
+            platform().prefer_huge_pages(&map);
             return Self::Huge(map);
         }
         Self::Heap(vec![0; bytes + DIRECT_ALIGNMENT - 1])

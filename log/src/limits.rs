@@ -54,10 +54,6 @@ pub(crate) const RESERVED_BYTES_MAX: u64 = 16 << 20;
 /// checkpoint or bulk write uses the journal.
 pub(crate) const UNNAMED_SEGMENTS_MAX: usize = 4;
 
-/// Syncs that are in a ring together. Their files wait for all of them, so more would delay a bulk
-/// write behind a checkpoint.
-pub(crate) const RING_SYNCS_MAX: usize = 32;
-
 /// The size of a chunk of the write cache. A larger entry is acknowledged only once it is synced.
 pub(crate) const CACHE_CHUNK_BYTES: usize = 4 << 20;
 

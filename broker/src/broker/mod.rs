@@ -13,6 +13,7 @@ use std::rc::Rc;
 
 use thalweg_cli::StartOptions;
 use thalweg_log::disk::RealDisk;
+use thalweg_platform::{platform, raise_open_files_limit};
 use thalweg_replica::Shard;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::LocalSet;
@@ -39,7 +40,9 @@ pub(crate) fn start(options: &StartOptions) -> ExitCode {
     let clock = Clock::start();
     crate::logging::start();
     disable_implicit_huge_pages();
-    crate::net::descriptors::raise_limit();
+    if let Err(error) = raise_open_files_limit() {
+        tracing::debug!(%error, "cannot raise the limit of open files");
+    }
     match run(options, clock) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -53,11 +56,7 @@ pub(crate) fn start(options: &StartOptions) -> ExitCode {
 /// must stay proportional to what clients send (docs/internals/pitfalls.md). The `madvise` policy
 /// is left alone, because the buffers for direct writes opt in to huge pages.
 fn disable_implicit_huge_pages() {
-    let policy = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled");
-    if policy.is_ok_and(|policy| policy.contains("[madvise]")) {
-        return;
-    }
-    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+    if let Err(error) = platform().disable_implicit_huge_pages() {
         tracing::debug!(%error, "cannot disable transparent huge pages");
     }
 }

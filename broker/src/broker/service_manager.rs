@@ -1,10 +1,10 @@
 //! Cooperates with systemd, which names a socket in the environment of a unit with `Type=notify`.
 
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::ExitCode;
 use std::{env, fs, io};
 
+use thalweg_platform::platform;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::ConfigError;
@@ -21,7 +21,7 @@ pub(super) fn report_ready(status: &str) {
         return;
     };
     let address = match name.strip_prefix('@') {
-        Some(name) => SocketAddr::from_abstract_name(name),
+        Some(name) => platform().abstract_socket(name),
         None => SocketAddr::from_pathname(name),
     };
     let message = format!("READY=1\nSTATUS={status}");

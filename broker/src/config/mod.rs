@@ -11,6 +11,7 @@ pub(crate) mod connections;
 mod edge;
 mod effects;
 mod error;
+mod free_ports;
 mod host_name;
 mod image_files;
 mod image_tls;
@@ -193,6 +194,7 @@ impl BrokerConfig {
         if !options.join.is_empty() {
             join::join(&mut settings, &options.join);
         }
+        free_ports::choose(&mut settings);
         let users = image_users::apply(&mut settings, &environment, jaas_file.is_some());
         let users = users.map_err(|problem| ConfigError::Invalid(vec![problem]))?;
 

@@ -88,7 +88,7 @@ fn bind_metrics(config: &BrokerConfig) -> anyhow::Result<Option<Socket>> {
         }),
         Err(error) => {
             tracing::warn!(
-                "metrics are disabled: cannot listen on {host}:{port} ({error}); set thalweg.metrics.listener to another address"
+                "metrics are disabled: cannot listen on {host}:{port} ({error}); the console, the schema registry and the probes of that listener are off too; set thalweg.metrics.listener to another address"
             );
             Ok(None)
         }

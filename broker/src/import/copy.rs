@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use thalweg_platform::platform;
+
 /// Copies a file. Where the file system supports reflinks, the copy takes no space until one of the
 /// two changes.
 pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
@@ -24,5 +26,5 @@ pub(super) fn can_reflink(from: &Path, folder: &Path) -> bool {
 
 fn reflink(from: &Path, to: &Path) -> io::Result<()> {
     let (from, to) = (File::open(from)?, File::create(to)?);
-    Ok(rustix::fs::ioctl_ficlone(to, from)?)
+    platform().reflink(&from, &to)
 }

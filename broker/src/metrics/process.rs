@@ -5,9 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::fs::statvfs;
-use rustix::process::{Pid, Resource, getrlimit};
-use rustix::thread::{CpuSet, sched_getaffinity};
+use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
+use thalweg_platform::{ThreadId, Usage, kernel_number, platform};
 
 pub(crate) use crate::scheduler::stalls::own_thread_cpu;
 
@@ -32,38 +32,38 @@ pub(crate) struct Process {
 impl Process {
     /// Reads the current values.
     pub(crate) fn read() -> Self {
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let io = fs::read_to_string("/proc/self/io").unwrap_or_default();
+        let usage = Usage::own();
+        let io = platform().kernel_report("self/io");
         let cpu = clock_gettime(ClockId::ProcessCPUTime);
-        let open_fds = fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
+        let descriptors = fs::read_dir("/proc/self/fd").or_else(|_| fs::read_dir("/dev/fd"));
+        let open_fds = descriptors.map_or(0, Iterator::count);
         Self {
             cpu: Duration::try_from(cpu).unwrap_or_default(),
-            resident_bytes: field(&status, "VmRSS:") * 1024,
-            virtual_bytes: field(&status, "VmSize:") * 1024,
+            resident_bytes: usage.resident_bytes,
+            virtual_bytes: usage.virtual_bytes,
             // Do not count the descriptor that listed the folder.
             open_fds: u64::try_from(open_fds)
                 .unwrap_or(u64::MAX)
                 .saturating_sub(1),
             max_fds: getrlimit(Resource::Nofile).current,
-            threads: field(&status, "Threads:"),
-            disk_read_bytes: field(&io, "read_bytes:"),
-            disk_written_bytes: field(&io, "write_bytes:"),
+            threads: usage.threads,
+            disk_read_bytes: kernel_number(&io, "read_bytes:").unwrap_or(0),
+            disk_written_bytes: kernel_number(&io, "write_bytes:").unwrap_or(0),
         }
     }
 }
 
 /// The letter for the state of a thread of this process: `R` if it runs or waits for a core, and `D`
 /// if it sleeps uninterruptibly.
-pub(crate) fn thread_state(thread: Pid) -> Option<char> {
-    let path = format!("/proc/self/task/{}/stat", thread.as_raw_nonzero());
-    let stat = fs::read_to_string(path).ok()?;
+pub(crate) fn thread_state(thread: ThreadId) -> Option<char> {
+    let stat = platform().kernel_report(&format!("self/task/{}/stat", thread.0));
     stat.rsplit(')').next()?.trim_start().chars().next()
 }
 
 /// How long the calling thread has been runnable without a core; zero if the kernel does not report
 /// it.
 pub(crate) fn own_thread_delay() -> Duration {
-    let stat = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
+    let stat = platform().kernel_report("thread-self/schedstat");
     let nanos = stat.split(' ').nth(1).and_then(|it| it.parse().ok());
     Duration::from_nanos(nanos.unwrap_or(0))
 }
@@ -71,16 +71,17 @@ pub(crate) fn own_thread_delay() -> Duration {
 /// The time for which the cores that this thread may use have had nothing to run, if the kernel
 /// reports it. Some sandboxes report zero.
 pub(crate) fn idle_time() -> Option<Duration> {
-    let stat = fs::read_to_string("/proc/stat").ok()?;
-    Some(idle_time_of(&stat, &sched_getaffinity(None).ok()?)).filter(|idle| !idle.is_zero())
+    let stat = platform().kernel_report("stat");
+    Some(idle_time_of(&stat, &platform().permitted_cores()?)).filter(|idle| !idle.is_zero())
 }
 
-fn idle_time_of(stat: &str, cores: &CpuSet) -> Duration {
+fn idle_time_of(stat: &str, cores: &[usize]) -> Duration {
     let own = stat.lines().filter_map(|line| {
         let (number, times) = line.strip_prefix("cpu")?.split_once(' ')?;
         let number: usize = number.parse().ok()?;
         // `idle` and `iowait` are the fourth and fifth times.
-        (number < CpuSet::MAX_CPU && cores.is_set(number))
+        cores
+            .contains(&number)
             .then(|| times.split_whitespace().skip(3).take(2))
     });
     sum_of_ticks(own.flatten())
@@ -88,17 +89,15 @@ fn idle_time_of(stat: &str, cores: &CpuSet) -> Duration {
 
 /// CPU time of a thread of this process as of its last scheduler tick; zero if the kernel does not
 /// report it.
-pub(crate) fn scheduled_time(thread: Pid) -> Duration {
-    let path = format!("/proc/self/task/{}/schedstat", thread.as_raw_nonzero());
-    let stat = fs::read_to_string(path).unwrap_or_default();
+pub(crate) fn scheduled_time(thread: ThreadId) -> Duration {
+    let stat = platform().kernel_report(&format!("self/task/{}/schedstat", thread.0));
     let nanos = stat.split(' ').next().and_then(|it| it.parse().ok());
     Duration::from_nanos(nanos.unwrap_or(0))
 }
 
 /// CPU time of a thread of this process, in steps of 10 ms.
-pub(crate) fn thread_cpu(thread: Pid) -> Duration {
-    let path = format!("/proc/self/task/{}/stat", thread.as_raw_nonzero());
-    let stat = fs::read_to_string(path).unwrap_or_default();
+pub(crate) fn thread_cpu(thread: ThreadId) -> Duration {
+    let stat = platform().kernel_report(&format!("self/task/{}/stat", thread.0));
     // `utime` and `stime` are the 12th and 13th fields after the name.
     let fields = stat.rsplit(')').next().unwrap_or_default();
     sum_of_ticks(fields.split_whitespace().skip(11).take(2))
@@ -129,15 +128,6 @@ impl Volume {
     }
 }
 
-/// Parses the number on the line that starts with `name`.
-fn field(status: &str, name: &str) -> u64 {
-    let line = status.lines().find_map(|line| line.strip_prefix(name));
-    let number = line.and_then(|line| line.split_whitespace().next());
-    number
-        .and_then(|number| number.parse().ok())
-        .unwrap_or_default()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -145,15 +135,14 @@ mod tests {
     #[test]
     fn idle_time_counts_only_the_permitted_cores() {
         let stat = "cpu  9 9 9 110 11 9\ncpu0 9 9 9 100 10 9\ncpu1 9 9 9 10 1 9\nintr 9 9 9 9 9\n";
-        let mut cores = CpuSet::new();
-        cores.set(1);
-        assert_eq!(idle_time_of(stat, &cores), CLOCK_TICK * 11);
+        assert_eq!(idle_time_of(stat, &[1]), CLOCK_TICK * 11);
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn thread_cpu_time_is_read_by_thread_id() {
         while own_thread_cpu() < Duration::from_millis(40) {}
-        let read = thread_cpu(rustix::thread::gettid());
+        let read = thread_cpu(platform().thread_id());
         assert!(
             read >= Duration::from_millis(20) && read <= own_thread_cpu(),
             "{read:?}"

@@ -1,24 +1,12 @@
 //! Divides the file descriptor limit between connections, files and network threads.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
 use thalweg_log::disk::Thresholds;
 
 use crate::limits::OTHER_DESCRIPTORS;
 
 /// Descriptors that the runtime of a network thread keeps open.
 const THREAD_DESCRIPTORS: usize = 4;
-
-/// Raises the process's soft limit to its hard limit.
-pub(crate) fn raise_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: limit.maximum,
-        maximum: limit.maximum,
-    };
-    if let Err(error) = setrlimit(Resource::Nofile, raised) {
-        tracing::debug!(%error, "cannot raise the limit of open files");
-    }
-}
 
 fn limit() -> usize {
     let available = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);

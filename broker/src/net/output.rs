@@ -8,10 +8,10 @@ use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, AsRawFd};
 
 use bytes::{Buf, Bytes, BytesMut};
-use rustix::fs::sendfile;
 use rustix::io::Errno;
 use thalweg_log::disk::{DiskFile, RealFile};
 use thalweg_log::partition::Extent;
+use thalweg_platform::platform;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
@@ -199,10 +199,14 @@ fn send_extent(
     cached: usize,
 ) -> io::Result<usize> {
     stream.try_io(Interest::WRITABLE, || {
-        let mut position = extent.position;
         let remaining = usize::try_from(extent.length).map_err(io::Error::other)?;
         let remaining = remaining.min(cached);
-        let sent = sendfile(stream, extent.file.as_fd(), Some(&mut position), remaining);
+        let sent = platform().send_file(
+            stream.as_fd(),
+            extent.file.as_fd(),
+            extent.position,
+            remaining,
+        );
         let sent = sent.map_err(|error| match error {
             Errno::IO => unreadable(extent, &error.to_string()),
             _ => error.into(),
@@ -210,8 +214,9 @@ fn send_extent(
         if sent == 0 {
             return Err(unreadable(extent, "the file is shorter than its log"));
         }
-        extent.position = position;
-        extent.length -= u64::try_from(sent).expect("a length fits 64 bits");
+        let moved = u64::try_from(sent).expect("a length fits 64 bits");
+        extent.position += moved;
+        extent.length -= moved;
         Ok(sent)
     })
 }

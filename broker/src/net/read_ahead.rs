@@ -1,12 +1,11 @@
 //! Read-ahead for consumers that read from the disk.
 
-use std::fs::File;
-use std::io;
-use std::sync::{Arc, LazyLock};
+use std::os::fd::AsFd;
+use std::sync::Arc;
 
-use rustix::fs::{Advice, fadvise, sendfile};
 use thalweg_log::disk::{DiskFile, RealFile};
 use thalweg_log::partition::Extent;
+use thalweg_platform::{Hint, platform};
 use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, spawn_blocking};
 
@@ -63,24 +62,7 @@ impl ReadAheadJobs {
     }
 }
 
-/// Brings a range into the page cache by sending it to `/dev/null`, and waits for the disk. Errors
-/// are left to the next read.
-///
-/// This runs the kernel's sequential read-ahead, which allocates large folios.
-/// `POSIX_FADV_WILLNEED` allocates single pages, and filling and sending those takes twice the CPU
-/// time.
-pub(super) fn load(file: &RealFile, mut position: u64, bytes: usize) {
-    static NULL: LazyLock<io::Result<File>> =
-        LazyLock::new(|| File::options().write(true).open("/dev/null"));
-    let Ok(null) = &*NULL else {
-        return file.prefetch(position, bytes);
-    };
-    // Doubles the kernel's window for all users of this descriptor, until it is closed.
-    let _hint = fadvise(file, 0, None, Advice::Sequential);
-    let mut remaining = bytes;
-    while remaining > 0
-        && let Ok(sent @ 1..) = sendfile(null, file, Some(&mut position), remaining)
-    {
-        remaining -= sent;
-    }
+/// Brings a range into the page cache, and waits for the disk. Errors are left to the next read.
+pub(super) fn load(file: &RealFile, position: u64, bytes: usize) {
+    platform().advise(file.as_fd(), Hint::Load, position, bytes as u64);
 }

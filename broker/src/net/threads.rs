@@ -8,7 +8,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use rustix::thread::{Pid, gettid};
+use thalweg_platform::{ThreadId, platform};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::LocalSet;
 
@@ -36,7 +36,7 @@ pub(crate) struct Threads {
 pub(crate) struct NetworkThread {
     pub(crate) name: String,
     pub(crate) transfers: Arc<Transfers>,
-    id: Pid,
+    id: ThreadId,
     tasks: UnboundedSender<Task>,
     connections: Total,
 }
@@ -108,7 +108,7 @@ impl NetworkThread {
         let (report, id) = mpsc::channel();
         let name = format!("net-{index}");
         thread::Builder::new().name(name.clone()).spawn(move || {
-            if report.send(gettid()).is_ok() {
+            if report.send(platform().thread_id()).is_ok() {
                 // A local set is woken once for many tasks; the runtime's own queue makes a system
                 // call for each.
                 LocalSet::new().block_on(&runtime, run(receiver));

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
 
-use rustix::thread::{Pid, gettid};
 use socket2::SockRef;
+use thalweg_platform::{ThreadId, platform};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::limits::{ACCEPT_BACKLOG, WATCHDOG_INTERVAL, WATCHDOG_SAMPLES};
@@ -49,7 +49,7 @@ impl Watchdog {
         loop {
             self.has_run.store(true, Ordering::Relaxed);
             if !is_started && has_peers() {
-                let (watchdog, shard) = (Arc::clone(&self), gettid());
+                let (watchdog, shard) = (Arc::clone(&self), platform().thread_id());
                 let builder = thread::Builder::new().name("watchdog".to_owned());
                 is_started = builder.spawn(move || watchdog.sample(shard)).is_ok();
             }
@@ -57,7 +57,7 @@ impl Watchdog {
         }
     }
 
-    fn sample(&self, shard: Pid) {
+    fn sample(&self, shard: ThreadId) {
         let mut blocked = 0_u32;
         loop {
             thread::sleep(WATCHDOG_INTERVAL);
@@ -97,6 +97,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Whether a thread sleeps uninterruptibly, unlike one that is busy or waits for a processor.
-fn waits_for_disk(thread: Pid) -> bool {
+fn waits_for_disk(thread: ThreadId) -> bool {
     thread_state(thread) == Some('D')
 }

@@ -10,9 +10,9 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rustix::thread::{Pid, gettid};
 use thalweg_cluster::peer::Outgoing;
 use thalweg_model::BrokerId;
+use thalweg_platform::{ThreadId, platform};
 use thalweg_replica::limits::RAFT_TICK_MS;
 use tokio::time::Instant;
 
@@ -47,7 +47,7 @@ impl StandIn {
         };
         lock(&self.last).insert(to, heartbeat);
         if !self.is_started.get() {
-            let (last, shard) = (Arc::downgrade(&self.last), gettid());
+            let (last, shard) = (Arc::downgrade(&self.last), platform().thread_id());
             let builder = thread::Builder::new().name("heartbeats".to_owned());
             self.is_started
                 .set(builder.spawn(move || run(&last, shard)).is_ok());
@@ -59,7 +59,7 @@ fn lock(last: &Mutex<Heartbeats>) -> MutexGuard<'_, Heartbeats> {
     last.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn run(last: &Weak<Mutex<Heartbeats>>, shard: Pid) {
+fn run(last: &Weak<Mutex<Heartbeats>>, shard: ThreadId) {
     while let Some(last) = last.upgrade() {
         let is_late =
             |it: &&Heartbeat| (HEARTBEAT_LATE..BUSY_STEP_MAX).contains(&it.sent_at.elapsed());
@@ -81,7 +81,7 @@ fn run(last: &Weak<Mutex<Heartbeats>>, shard: Pid) {
 }
 
 /// Whether a thread runs, waits for a core, or is between two short waits.
-fn is_working(thread: Pid) -> bool {
+fn is_working(thread: ThreadId) -> bool {
     let is_runnable = || thread_state(thread) == Some('R');
     is_runnable() || {
         let before = scheduled_time(thread);
@@ -91,6 +91,7 @@ fn is_working(thread: Pid) -> bool {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use std::sync::mpsc;
 
@@ -98,10 +99,10 @@ mod tests {
 
     #[test]
     fn a_blocked_thread_is_not_working() {
-        assert!(is_working(gettid()));
+        assert!(is_working(platform().thread_id()));
         let ((report, id), (_release, blocked)) = (mpsc::channel(), mpsc::channel::<()>());
         thread::spawn(move || {
-            report.send(gettid()).unwrap();
+            report.send(platform().thread_id()).unwrap();
             blocked.recv()
         });
         let id = id.recv().unwrap();

@@ -13,32 +13,19 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::{AtFlags, StatxFlags, fstatfs, statx};
 use thalweg_cluster::rollback::StoredHistory;
 use thalweg_log::crc32c;
+use thalweg_platform::platform;
 
 const NAME: &str = "history";
 const NEW_NAME: &str = "history.new";
-
-/// `STATX_MNT_ID_UNIQUE` of Linux 6.8. The older mount ids are used again after an unmount.
-const UNIQUE_MOUNT_ID: StatxFlags = StatxFlags::from_bits_retain(0x4000);
-
-/// The magic numbers of ext4, XFS, F2FS and tmpfs. Others, such as ZFS, Btrfs and NFS, can go back
-/// to a snapshot while they are mounted.
-const REVERTED_UNMOUNTED: [u64; 4] = [0xEF53, 0x5846_5342, 0xF2F5_2010, 0x0102_1994];
 
 const MOUNT_BYTES: usize = 24;
 
 /// Identifies this mount of the file's volume. `None` if that would not rule out a revert.
 fn mount_id(file: &File) -> Option<Vec<u8>> {
-    let kind = i128::from(fstatfs(file).ok()?.f_type);
-    let found = statx(file, "", AtFlags::EMPTY_PATH, UNIQUE_MOUNT_ID).ok()?;
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    let boot = u128::from_str_radix(&boot.trim().replace('-', ""), 16).ok()?;
-
-    let is_conclusive = REVERTED_UNMOUNTED.map(i128::from).contains(&kind)
-        && found.stx_mask & UNIQUE_MOUNT_ID.bits() != 0;
-    is_conclusive.then(|| [&boot.to_be_bytes()[..], &found.stx_mnt_id.to_be_bytes()].concat())
+    let (boot, mount) = platform().mount_id(file)?;
+    Some([&boot.to_be_bytes()[..], &mount.to_be_bytes()].concat())
 }
 
 fn identity(file: &Metadata) -> Vec<u8> {

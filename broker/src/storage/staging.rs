@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use thalweg_model::{BrokerId, Uuid};
+use thalweg_platform::platform;
 
 use super::data_dir::{DataDirError, LOCK, failure, lock, restrict_permissions, write_identity};
 
@@ -54,8 +55,7 @@ impl StagingDir {
     /// Makes the directory's contents durable.
     pub(crate) fn sync(&self) -> io::Result<()> {
         // One call for all files: there may be many thousands.
-        rustix::fs::syncfs(File::open(&self.path)?)?;
-        Ok(())
+        platform().sync_file_system(&self.path)
     }
 
     /// Makes it the data directory of a node.

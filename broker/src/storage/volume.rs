@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, statvfs};
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use crate::limits::{FREE_BYTES_MIN, RESERVE_BYTES_MAX, RESERVE_SLACK_BYTES};
 
@@ -88,10 +88,7 @@ impl Volume {
     fn reserve(&mut self, bytes: u64) -> io::Result<()> {
         let file = match self.reserve.take() {
             Some(file) => file,
-            None => {
-                let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-                rustix::fs::open(&self.path, flags, Mode::RUSR | Mode::WUSR)?.into()
-            }
+            None => tempfile::tempfile_in(&self.path)?,
         };
 
         let file = self.reserve.insert(file);

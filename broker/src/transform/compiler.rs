@@ -9,6 +9,7 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, setrlimit};
+use thalweg_platform::{Usage, platform};
 use thalweg_smartmodule_host::limits::MODULE_BYTES_MAX;
 use thalweg_smartmodule_host::{Allocation, Engine, Module, ModuleError};
 
@@ -89,8 +90,7 @@ pub(super) fn compile(
     allocation: Allocation,
     module: &[u8],
 ) -> Result<(), ModuleError> {
-    // The running executable, even if its file has been replaced.
-    let mut command = Command::new("/proc/self/exe");
+    let mut command = Command::new(platform().running_program());
     command.arg(COMPILE).arg(cache);
     command.args((allocation == Allocation::OnDemand).then_some(ON_DEMAND));
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -120,7 +120,7 @@ fn watch(mut child: Child, time_max: Duration, memory_max: u64) -> io::Result<Op
         }
         let excess = if waited > time_max && waited > time_max + run_queue_delay(&child) {
             Some(format!("it took longer than {} s", time_max.as_secs()))
-        } else if resident_bytes(&child) > memory_max {
+        } else if Usage::of(child.id()).resident_bytes > memory_max {
             Some(format!(
                 "it took more than {} MiB of memory",
                 memory_max >> 20
@@ -155,20 +155,9 @@ fn watch(mut child: Child, time_max: Duration, memory_max: u64) -> io::Result<Op
 
 /// How long a process has waited for a processor; zero if the kernel does not say.
 fn run_queue_delay(child: &Child) -> Duration {
-    let times = std::fs::read_to_string(format!("/proc/{}/schedstat", child.id()));
-    let nanos = times
-        .ok()
-        .and_then(|text| text.split(' ').nth(1)?.parse().ok());
+    let times = platform().kernel_report(&format!("{}/schedstat", child.id()));
+    let nanos = times.split(' ').nth(1).and_then(|text| text.parse().ok());
     Duration::from_nanos(nanos.unwrap_or(0))
-}
-
-/// A process's resident memory; 0 if it has exited.
-fn resident_bytes(child: &Child) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", child.id()));
-    let status = status.unwrap_or_default();
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib = resident.and_then(|text| text.split_whitespace().next()?.parse::<u64>().ok());
-    kib.unwrap_or(0) << 10
 }
 
 #[cfg(test)]
@@ -187,7 +176,7 @@ mod tests {
             watch(process(line), Duration::from_millis(time_max), memory_max).unwrap()
         };
         assert_eq!(watched("exit 0", 60_000, u64::MAX), None);
-        let message = watched("echo -n no such import; exit 1", 60_000, u64::MAX);
+        let message = watched("printf 'no such import'; exit 1", 60_000, u64::MAX);
         assert_eq!(message.as_deref(), Some("no such import"));
         let slow = watched("exec sleep 60", 30, u64::MAX).unwrap();
         assert!(slow.contains("longer than"), "{slow}");

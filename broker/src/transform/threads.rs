@@ -7,6 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use thalweg_platform::platform;
 use tokio::sync::oneshot;
 
 /// The threads' nice value, which gives the broker's other threads priority.
@@ -96,7 +97,7 @@ fn start(queue: &Arc<Queue>) -> std::io::Result<()> {
         let queue = Arc::clone(queue);
         let builder = thread::Builder::new().name("transform".to_owned());
         let started = builder.spawn(move || {
-            if let Err(error) = rustix::process::nice(NICENESS) {
+            if let Err(error) = platform().lower_thread_priority(NICENESS) {
                 tracing::debug!(%error, "cannot lower the priority of the SmartModule threads");
             }
             loop {

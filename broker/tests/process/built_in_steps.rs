@@ -210,6 +210,7 @@ fn a_step_is_stopped_at_each_limit_and_other_topics_go_on() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_killed_process_costs_no_record() {
     let (broker, _data) = single_node();
     create(&broker, "t", "jq(filter: . + 1)");

@@ -74,6 +74,7 @@ mod noisy;
 mod old_backups;
 mod old_data;
 mod pipelined;
+mod platforms;
 mod privileged;
 mod quotas;
 mod records;
@@ -95,6 +96,7 @@ mod stale_disks;
 mod start;
 mod streams;
 mod telemetry;
+mod temporary;
 #[cfg(feature = "tiered-storage")]
 mod tiered;
 mod tokens;

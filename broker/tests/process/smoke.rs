@@ -34,6 +34,7 @@ mod metrics;
 mod module_cache;
 mod moves;
 mod pipelined;
+mod platforms;
 mod quotas;
 mod secure;
 mod shares;

@@ -192,10 +192,13 @@ where
     } = handlers;
 
     let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
-    if let [_, first, words @ ..] = &args[..]
-        && first == local::child::CHILD_OF
-    {
-        return session::local(|_| Err(local::child::become_child(words)));
+    if let [_, first, words @ ..] = &args[..] {
+        if first == local::child::CHILD_OF {
+            return session::local(|_| Err(local::child::become_child(words)));
+        }
+        if first == local::guard::GUARD {
+            return local::guard::serve(words);
+        }
     }
 
     let (args, start) = match kafka_tools::run(args, start) {
@@ -204,7 +207,7 @@ where
     };
 
     if let Some(options) = StartOnly::parse_start(&args) {
-        return start(options.into());
+        return options.run(start);
     }
 
     let cli = match spellings::parse(&args) {
@@ -214,9 +217,9 @@ where
     match cli.command {
         None => {
             Output::stdio().notice(STARTING_NOTICE);
-            start(cli.start.into())
+            cli.start.run(start)
         }
-        Some(Command::Start(options)) => start(options.into()),
+        Some(Command::Start(options)) => options.run(start),
         #[cfg(feature = "schemas")]
         Some(Command::Dev(options)) => local::dev::run(&options),
         Some(Command::Up(options)) => local::up::run(&options),

@@ -1,6 +1,7 @@
 //! The options of `thalweg start`. The broker crate runs the node.
 
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use clap::Args;
 
@@ -46,6 +47,24 @@ pub(crate) struct StartArgs {
     /// Enable the Fluvio listeners on localhost, ports 9003 and 9010.
     #[arg(long)]
     fluvio: bool,
+    /// Start a throwaway broker for tests, on free ports and in a temporary directory. It prints its
+    /// addresses as one line of JSON when it is ready, and cleans up when it or its parent ends.
+    #[arg(long, conflicts_with_all = ["data", "properties", "join"])]
+    temporary: bool,
+    /// Number of nodes that --temporary starts [default: 1].
+    #[arg(long, value_name = "N", requires = "temporary", conflicts_with_all = ["data", "properties", "join"])]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=9))]
+    nodes: Option<u16>,
+}
+
+impl StartArgs {
+    /// Runs a temporary cluster, or else the broker in this process.
+    pub(crate) fn run(self, broker: impl FnOnce(StartOptions) -> ExitCode) -> ExitCode {
+        if self.temporary {
+            return crate::local::temporary::run(self.nodes.unwrap_or(1), &self.into());
+        }
+        broker(self.into())
+    }
 }
 
 impl From<StartArgs> for StartOptions {

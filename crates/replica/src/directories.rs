@@ -37,8 +37,9 @@ impl<D: Disk> RemovedLog<D> {
 /// Keeps a directory name reserved for as long as files may exist under it.
 #[derive(Debug)]
 pub(crate) struct Directories<D: Disk> {
-    /// Names of partition directories, those of removed partitions included.
-    reserved: BTreeSet<String>,
+    /// Names of partition directories, those of removed partitions included. Each follows its lower
+    /// case form.
+    reserved: BTreeSet<(String, String)>,
     /// Logs whose removal is not yet in the manifest, oldest first.
     removed: Vec<RemovedLog<D>>,
 }
@@ -54,11 +55,19 @@ impl<D: Disk> Default for Directories<D> {
 
 impl<D: Disk> Directories<D> {
     pub(crate) fn reserve(&mut self, name: String) {
-        self.reserved.insert(name);
+        self.reserved.insert((name.to_ascii_lowercase(), name));
     }
 
     pub(crate) fn release(&mut self, name: &str) {
-        self.reserved.remove(name);
+        self.reserved
+            .remove(&(name.to_ascii_lowercase(), name.to_owned()));
+    }
+
+    /// On macOS, the directories of the topics `orders` and `Orders` would be the same.
+    fn is_reserved_in_any_case(&self, name: &str) -> bool {
+        let first = (name.to_ascii_lowercase(), String::new());
+        let found = self.reserved.range(&first..).next();
+        found.is_some_and(|(lower, _)| *lower == first.0)
     }
 
     /// Queues a log for deletion after a checkpoint has dropped it from the manifest.
@@ -78,7 +87,7 @@ impl<D: Disk> Directories<D> {
             let removal = removal.map(LogRemoval::mark_for_deletion);
             let path = root.join(&dir);
             if removal.as_ref().is_none_or(|removal| removal.dir() != path) {
-                self.reserved.remove(&dir);
+                self.reserved.remove(&(dir.to_ascii_lowercase(), dir));
             }
             removals.extend(removal);
         }
@@ -88,7 +97,7 @@ impl<D: Disk> Directories<D> {
 
 impl<D: Disk> Shard<D> {
     /// Reserves a directory name. It is Kafka's name, unless a removed partition's files still
-    /// occupy that, possibly from an earlier process.
+    /// occupy that, possibly from an earlier process, or another name differs from it only in case.
     pub(crate) fn reserve_directory(&mut self, spec: &PartitionSpec) -> String {
         let base_name = spec.directory();
         let others = (0_u32..).map(|number| match number {
@@ -116,7 +125,7 @@ impl<D: Disk> Shard<D> {
                 *errors <= LOOKUP_ERRORS_MAX
             }
         };
-        let is_known = |name| self.directories.reserved.contains(name);
+        let is_known = |name| self.directories.is_reserved_in_any_case(name);
         is_known(dir) || is_known(&staging_name(dir)) || exists()
     }
 }

@@ -76,6 +76,14 @@ impl Pid {
     }
 
     fn state(self) -> Option<char> {
+        if cfg!(not(target_os = "linux")) {
+            let mut ps = std::process::Command::new("ps");
+            let output = ps
+                .args(["-o", "state=", "-p", &self.raw().to_string()])
+                .output()
+                .ok()?;
+            return output.stdout.trim_ascii().first().copied().map(char::from);
+        }
         stat_fields(&self.read("stat").ok()?).next()?.chars().next()
     }
 

@@ -3,20 +3,19 @@
 //! A port is locked by binding an abstract Unix socket that is named after it. Such a name has the
 //! scope of the port itself (the network namespace), needs no file and no permission, and is
 //! released when its process dies. The port stays unbound, so a node can be killed and restarted
-//! on it.
+//! on it. Other systems have no such names, and lock the UDP port of the same number.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::{Range, RangeInclusive};
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{self as unix, UnixDatagram};
+use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{LazyLock, Mutex, PoisonError};
 
-use rustix::io::Errno;
-use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+use rustix::io::{Errno, FdFlags, fcntl_setfd};
+use rustix::net::{AddressFamily, SocketType, sockopt};
 
 use crate::error::Context;
 use crate::{Error, Result};
@@ -40,13 +39,13 @@ static CURSOR: LazyLock<AtomicUsize> = LazyLock::new(|| {
     AtomicUsize::new(usize::try_from(spread).unwrap_or_default())
 });
 
-static INHERITED: Mutex<VecDeque<UnixDatagram>> = Mutex::new(VecDeque::new());
+static INHERITED: Mutex<VecDeque<OwnedFd>> = Mutex::new(VecDeque::new());
 
 thread_local! {
     static HELD: RefCell<ThreadLocks> = const { RefCell::new(ThreadLocks(VecDeque::new())) };
 }
 
-struct ThreadLocks(VecDeque<UnixDatagram>);
+struct ThreadLocks(VecDeque<OwnedFd>);
 
 impl Drop for ThreadLocks {
     fn drop(&mut self) {
@@ -91,7 +90,7 @@ pub fn free_ports(offsets: impl IntoIterator<Item = u16>) -> Result<u16> {
     Err(Error::Other(format!("no free port in {RANGE:?}")))
 }
 
-fn reserve_all(base: u16, offsets: &[u16]) -> Result<Option<Vec<UnixDatagram>>> {
+fn reserve_all(base: u16, offsets: &[u16]) -> Result<Option<Vec<OwnedFd>>> {
     let mut locks = Vec::new();
     for &offset in offsets {
         let port = base.saturating_add(offset);
@@ -107,12 +106,25 @@ fn reserve_all(base: u16, offsets: &[u16]) -> Result<Option<Vec<UnixDatagram>>> 
 }
 
 /// `None` if the port is locked already.
-fn lock(port: u16) -> Result<Option<UnixDatagram>> {
-    let name = unix::SocketAddr::from_abstract_name(format!("thalweg-testkit-port-{port}"));
-    match name.and_then(|name| UnixDatagram::bind_addr(&name)) {
+fn lock(port: u16) -> Result<Option<OwnedFd>> {
+    match bind_lock(port) {
         Err(error) if error.kind() == ErrorKind::AddrInUse => Ok(None),
         bound => bound.map(Some).context(|| format!("lock port {port}")),
     }
+}
+
+#[cfg(target_os = "linux")]
+fn bind_lock(port: u16) -> std::io::Result<OwnedFd> {
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+    let name = SocketAddr::from_abstract_name(format!("thalweg-testkit-port-{port}"))?;
+    Ok(UnixDatagram::bind_addr(&name)?.into())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn bind_lock(port: u16) -> std::io::Result<OwnedFd> {
+    Ok(std::net::UdpSocket::bind(loopback(port))?.into())
 }
 
 /// Whether the port is free of programs that do not take the lock, on all IPv4 addresses.
@@ -121,7 +133,8 @@ fn lock(port: u16) -> Result<Option<UnixDatagram>> {
 /// until its `exec`, and a listening copy would make the node's own bind fail.
 fn can_bind(port: u16) -> Result<bool> {
     let (family, kind) = (AddressFamily::INET, SocketType::STREAM);
-    let bound = rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC, None).and_then(|fd| {
+    let bound = rustix::net::socket(family, kind, None).and_then(|fd| {
+        fcntl_setfd(&fd, FdFlags::CLOEXEC)?;
         sockopt::set_socket_reuseaddr(&fd, true)?;
         rustix::net::bind(&fd, &SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))
     });
@@ -178,6 +191,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn the_probe_finds_a_listener_on_any_loopback_address() {
         let port = free_port().unwrap();
         assert!(can_bind(port).unwrap());

@@ -1,7 +1,10 @@
 //! SIMD scans of strings, sixteen bytes at a time. A library would select its instructions at run
 //! time, which does not pay off for strings as short as those in records.
 
-#![expect(unsafe_code, reason = "SSE2 has no safe interface")]
+#![cfg_attr(
+    target_arch = "x86_64",
+    expect(unsafe_code, reason = "SSE2 has no safe interface")
+)]
 
 /// How many bytes precede the first quote, backslash or control character.
 #[inline(always)]

@@ -1,7 +1,7 @@
 //! How RocksDB is configured for a job's local store.
 
 use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, Options};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
 
 use crate::{MemoryBudget, prefix_filter};
 
@@ -49,13 +49,8 @@ pub(crate) fn for_new_files(mut options: Options) -> Options {
 /// Raises the soft limit to the hard one. The usual 1,024 files are not enough for a few large
 /// jobs.
 pub fn raise_open_files_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: limit.maximum,
-        ..limit
-    };
     // If this fails, each store keeps fewer files open.
-    let _ = setrlimit(Resource::Nofile, raised);
+    let _ = thalweg_platform::raise_open_files_limit();
 }
 
 /// The files that one store keeps open. RocksDB reopens the others when it needs them, and takes no

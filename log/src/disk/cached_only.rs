@@ -10,8 +10,8 @@ use std::io::{self, Read};
 use std::os::fd::{AsFd, AsRawFd};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
-use rustix::io::Errno;
+use rustix::fs::OFlags;
+use thalweg_platform::platform;
 
 use super::{DiskFile, RealFile};
 
@@ -142,15 +142,11 @@ pub(super) fn open(path: &Path, access: OFlags) -> io::Result<Option<File>> {
     if !is_cached_only()? {
         return Ok(None);
     }
-    match openat2(
-        CWD,
-        path,
-        access | OFlags::CLOEXEC,
-        Mode::empty(),
-        ResolveFlags::CACHED,
-    ) {
-        Err(Errno::AGAIN) => Err(missed(Miss::Name(path.to_owned()))),
-        opened => Ok(opened.ok().map(File::from)),
+    match platform().open_cached(path, access) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+            Err(missed(Miss::Name(path.to_owned())))
+        }
+        opened => Ok(opened.ok()),
     }
 }
 

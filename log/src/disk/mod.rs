@@ -9,7 +9,6 @@ mod log_dirs;
 mod real;
 pub mod sim;
 mod sync_pool;
-mod sync_ring;
 mod thresholds;
 
 use std::fmt::Debug;

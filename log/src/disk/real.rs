@@ -1,33 +1,31 @@
 //! [`Disk`] implemented on the operating system's file system.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, IoSlice, IoSliceMut};
-use std::num::NonZeroU64;
+use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rustix::fs::{
-    Advice, AtFlags, FallocateFlags, Mode, OFlags, StatxFlags, fadvise, fallocate, fdatasync, statx,
-};
-use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev, pwritev2, retry_on_intr};
+use rustix::fs::OFlags;
+use rustix::io::{Errno, pwritev, retry_on_intr};
+use thalweg_platform::{Hint, SYNC_BATCH_MAX, SyncBatch, platform};
 
 use super::sync_pool::SyncPool;
-use super::sync_ring::SyncRings;
 use super::{
     CountedFile, DIRECT_ALIGNMENT, Disk, DiskFile, FileCount, LogDirs, OpenMode, Thresholds,
     cached_only,
 };
-use crate::limits::{RING_SYNCS_MAX, WRITE_PIECES_MAX};
+use crate::limits::WRITE_PIECES_MAX;
 
 /// The operating system's files.
 #[derive(Clone, Debug)]
 pub struct RealDisk {
     log_dirs: Option<Arc<LogDirs>>,
     sync_pool: Arc<SyncPool>,
-    sync_rings: Arc<SyncRings>,
+    forbids_io_uring: Arc<AtomicBool>,
     thresholds: Arc<Thresholds>,
     open_files: FileCount,
 }
@@ -37,7 +35,7 @@ impl Default for RealDisk {
         Self {
             log_dirs: None,
             sync_pool: Arc::default(),
-            sync_rings: Arc::default(),
+            forbids_io_uring: Arc::default(),
             thresholds: Arc::new(Thresholds::of_process()),
             open_files: FileCount::default(),
         }
@@ -70,21 +68,26 @@ impl RealDisk {
     /// Makes this disk and its clones sync with threads instead of `io_uring`.
     #[doc(hidden)]
     pub fn forbid_io_uring(&self) {
-        self.sync_rings.forbid();
+        self.forbids_io_uring.store(true, Ordering::Relaxed);
     }
 
     /// Whether `io_uring` is permitted, and the kernel provides it.
     #[doc(hidden)]
     #[must_use]
     pub fn uses_io_uring(&self) -> bool {
-        self.sync_rings.take().is_some()
+        self.sync_batch().is_some()
+    }
+
+    fn sync_batch(&self) -> Option<SyncBatch> {
+        let is_permitted = !self.forbids_io_uring.load(Ordering::Relaxed);
+        is_permitted.then(|| platform().sync_batch())?
     }
 
     fn sync_files(&self, files: &[RealFile]) -> io::Result<()> {
         let mut distinct = Vec::from_iter(files);
         distinct.sort_unstable_by_key(|file| Arc::as_ptr(&file.failed_sync));
         distinct.dedup_by_key(|file| Arc::as_ptr(&file.failed_sync));
-        for some in distinct.chunks(RING_SYNCS_MAX) {
+        for some in distinct.chunks(SYNC_BATCH_MAX) {
             if some.len() < 2 || !self.sync_in_ring(some)? {
                 let some = Vec::from_iter(some.iter().copied().cloned());
                 self.sync_pool.for_each(&some, DiskFile::sync_data)?;
@@ -93,17 +96,17 @@ impl RealDisk {
         Ok(())
     }
 
-    /// Syncs up to [`RING_SYNCS_MAX`] files, which are distinct and in the order of their locks.
+    /// Syncs up to [`SYNC_BATCH_MAX`] files, which are distinct and in the order of their locks.
     /// Returns false if no ring is available.
     fn sync_in_ring(&self, files: &[&RealFile]) -> io::Result<bool> {
-        let Some(ring) = self.sync_rings.take() else {
+        let Some(sync) = self.sync_batch() else {
             return Ok(false);
         };
         let mut failures: Vec<_> = files.iter().map(|file| file.lock_failure()).collect();
         let descriptors: Vec<_> = files.iter().map(AsFd::as_fd).collect();
-        let results = self.sync_rings.sync(ring, &descriptors);
-        for ((failure, file), result) in failures.iter_mut().zip(descriptors).zip(results) {
-            let result = result.unwrap_or_else(|| retry_on_intr(|| fdatasync(file)));
+        let results = sync(&descriptors);
+        for ((failure, file), result) in failures.iter_mut().zip(files).zip(results) {
+            let result = result.unwrap_or_else(|| file.sync_once());
             **failure = failure.or(result.err());
         }
         let first = failures.iter().find_map(|failure| **failure);
@@ -140,6 +143,7 @@ impl Disk for RealDisk {
         let existing = |options: &OpenOptions, access| {
             cached_only::open(path, access)?.map_or_else(|| options.open(path), Ok)
         };
+        let direct = |flags| platform().open_direct(path, flags);
         let (file, durability) = match mode {
             OpenMode::Read => (existing(&options, OFlags::RDONLY)?, Durability::OnSync),
             OpenMode::Write => (
@@ -150,9 +154,9 @@ impl Disk for RealDisk {
                 options.write(true).create(true).truncate(false);
                 (options.open(path)?, Durability::OnSync)
             }
-            OpenMode::ReadDirect => (open_direct(path, OFlags::RDONLY)?, Durability::OnSync),
-            OpenMode::Direct => (open_direct(path, CREATE_READ_WRITE)?, Durability::OnSync),
-            OpenMode::DirectSync => (open_direct(path, CREATE_READ_WRITE)?, Durability::OnWrite),
+            OpenMode::ReadDirect => (direct(OFlags::RDONLY)?, Durability::OnSync),
+            OpenMode::Direct => (direct(CREATE_READ_WRITE)?, Durability::OnSync),
+            OpenMode::DirectSync => (direct(CREATE_READ_WRITE)?, Durability::OnWrite),
         };
         Ok(RealFile {
             file: Arc::new(file),
@@ -238,25 +242,12 @@ impl Disk for RealDisk {
 fn sync_dir(path: &Path) -> io::Result<()> {
     match File::open(path) {
         // Syncing everything is slow, but needs no descriptor.
-        Err(error) if super::is_out_of_descriptors(&error) => {
-            rustix::fs::sync();
-            Ok(())
-        }
+        Err(error) if super::is_out_of_descriptors(&error) => platform().sync_file_system(path),
         opened => opened?.sync_all(),
     }
 }
 
 const CREATE_READ_WRITE: OFlags = OFlags::CREATE.union(OFlags::RDWR);
-
-/// Opens with `O_DIRECT`, or without it where unsupported, as on some in-memory file systems.
-fn open_direct(path: &Path, flags: OFlags) -> io::Result<File> {
-    let flags = flags | OFlags::CLOEXEC;
-    let open = |flags| retry_on_intr(|| rustix::fs::open(path, flags, Mode::from_raw_mode(0o644)));
-    match open(flags | OFlags::DIRECT) {
-        Err(Errno::INVAL) => Ok(File::from(open(flags)?)),
-        opened => Ok(File::from(opened?)),
-    }
-}
 
 impl RealFile {
     /// A thread holds this lock during every call that may consume the file's write error.
@@ -264,57 +255,48 @@ impl RealFile {
         (self.failed_sync.lock()).unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Calls `sync_file_range`. A length of 0 means the rest of the file.
-    #[expect(unsafe_code, reason = "no dependency wraps this system call")]
-    fn sync_range(&self, position: i64, bytes: i64, flags: libc::c_uint) -> io::Result<()> {
-        // SAFETY: The call takes no pointer, and `self.file` keeps the descriptor open.
-        match unsafe { libc::sync_file_range(self.file.as_raw_fd(), position, bytes, flags) } {
-            0 => Ok(()),
-            _ => Err(io::Error::last_os_error()),
+    fn sync_once(&self) -> Result<(), Errno> {
+        let synced = self.file.sync_data();
+        synced.map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))
+    }
+
+    /// Names the cause if the kernel has refused a direct read or write for its alignment.
+    fn explain(&self, error: io::Error) -> io::Error {
+        if error.kind() == io::ErrorKind::InvalidInput
+            && let Some(sector) = platform().direct_alignment(&self.file)
+            && sector > DIRECT_ALIGNMENT
+        {
+            let cause = format!(
+                "the volume has sectors of {sector} bytes, but the journal writes blocks of {DIRECT_ALIGNMENT}; \
+                 put log.dirs on a volume whose sectors are no larger"
+            );
+            return io::Error::new(error.kind(), cause);
         }
+        error
     }
 
     /// Issues one write and returns the number of bytes written.
-    ///
-    /// `O_DSYNC` is requested per write. With this library the `open` flag would be `O_SYNC`, which
-    /// also commits the file's timestamps.
     fn write_once(&self, pieces: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let pieces = &pieces[..pieces.len().min(WRITE_PIECES_MAX)];
-        let write_unsynced = || retry_on_intr(|| pwritev(&*self.file, pieces, position));
         let written = match self.durability {
-            Durability::OnSync => write_unsynced()?,
-            Durability::OnWrite => {
-                let write = || pwritev2(&*self.file, pieces, position, ReadWriteFlags::DSYNC);
-                match retry_on_intr(write) {
-                    Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-                        let written = write_unsynced()?;
-                        self.file.sync_data()?;
-                        written
-                    }
-                    written => written?,
-                }
+            Durability::OnSync => {
+                retry_on_intr(|| pwritev(&*self.file, pieces, position)).map_err(io::Error::from)
             }
+            Durability::OnWrite => platform().write_synced(&self.file, pieces, position),
         };
+        let written = written.map_err(|error| self.explain(error))?;
 
         if written == 0 {
             return Err(io::ErrorKind::WriteZero.into());
         }
-        if self.durability == Durability::OnWrite && self.is_deleted() {
+        // Nothing is durable in a file without a name.
+        if self.durability == Durability::OnWrite && platform().is_deleted(&self.file) {
             return Err(io::Error::new(
                 io::ErrorKind::NotFound,
                 "its file was deleted",
             ));
         }
         Ok(written)
-    }
-
-    /// Whether the file has no name left, so that nothing written to it is durable. Requesting its
-    /// timestamps too would make the kernel update them on every write.
-    fn is_deleted(&self) -> bool {
-        let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
-        statx(&*self.file, "", flags, StatxFlags::NLINK).is_ok_and(|found| {
-            found.stx_mask & StatxFlags::NLINK.bits() != 0 && found.stx_nlink == 0
-        })
     }
 }
 
@@ -323,7 +305,8 @@ impl DiskFile for RealFile {
         if cached_only::read(self, buffer, position)? {
             return Ok(());
         }
-        self.file.read_exact_at(buffer, position)
+        let read = self.file.read_exact_at(buffer, position);
+        read.map_err(|error| self.explain(error))
     }
 
     fn read_up_to(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
@@ -340,7 +323,7 @@ impl DiskFile for RealFile {
                 Ok(0) => break,
                 Ok(read) => filled += read,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
+                Err(error) => return Err(self.explain(error)),
             }
         }
         Ok(filled)
@@ -374,30 +357,22 @@ impl DiskFile for RealFile {
     }
 
     fn prefetch(&self, position: u64, bytes: usize) {
-        let length = u64::try_from(bytes).ok().and_then(NonZeroU64::new);
-        // A failed hint does not affect reads.
-        let _hint = fadvise(&*self.file, position, length, Advice::WillNeed);
+        platform().advise(self.as_fd(), Hint::Prefetch, position, bytes as u64);
     }
 
     fn start_write_back(&self, position: u64, bytes: u64) {
-        if let (Ok(position), Ok(bytes @ 1..)) = (i64::try_from(position), i64::try_from(bytes)) {
-            // Without a `WAIT` flag, the call does not consume a write error.
-            let _hint = self.sync_range(position, bytes, libc::SYNC_FILE_RANGE_WRITE);
-        }
+        platform().advise(self.as_fd(), Hint::WriteBack, position, bytes);
     }
 
     fn await_write_back(&self) {
         let mut failure = self.lock_failure();
-        let waited = self.sync_range(0, 0, libc::SYNC_FILE_RANGE_WAIT_BEFORE);
-        // A sandbox may lack or refuse the call, which says nothing about the file.
-        let not_run = [Errno::NOSYS, Errno::PERM, Errno::INVAL, Errno::OPNOTSUPP];
-        let errno = waited.err().and_then(|error| Errno::from_io_error(&error));
-        *failure = failure.or(errno.filter(|errno| !not_run.contains(errno)));
+        let error = platform().await_write_back(&self.file).err();
+        *failure = failure.or(error);
     }
 
     fn reserve(&self, range: Range<u64>) {
         let bytes = range.end - range.start;
-        let _hint = fallocate(&*self.file, FallocateFlags::KEEP_SIZE, range.start, bytes);
+        platform().advise(self.as_fd(), Hint::Allocate, range.start, bytes);
     }
 
     fn release_reserved(&self) {
@@ -414,15 +389,13 @@ impl DiskFile for RealFile {
     }
 
     fn evict(&self, position: u64, bytes: u64) {
-        if let Some(length) = NonZeroU64::new(bytes) {
-            let _hint = fadvise(&*self.file, position, Some(length), Advice::DontNeed);
-        }
+        platform().advise(self.as_fd(), Hint::Evict, position, bytes);
     }
 
     fn sync_data(&self) -> io::Result<()> {
         let mut failed = self.lock_failure();
         if failed.is_none() {
-            *failed = retry_on_intr(|| fdatasync(&*self.file)).err();
+            *failed = self.sync_once().err();
         }
         failed.map_or(Ok(()), |errno| Err(errno.into()))
     }
@@ -434,14 +407,7 @@ impl RealFile {
     /// # Errors
     /// `WouldBlock` if the read would wait for the disk, or an I/O error.
     pub fn read_cached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let buffers = &mut [IoSliceMut::new(buffer)];
-        match preadv2(&*self.file, buffers, position, ReadWriteFlags::NOWAIT) {
-            // Some file systems, such as in-memory ones, do not support `RWF_NOWAIT`.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-                Ok(self.file.read_at(buffers[0].as_mut(), position)?)
-            }
-            read => Ok(read?),
-        }
+        platform().read_cached(&self.file, buffer, position)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ pub(super) struct Transferred {
 impl Device {
     /// `None` for a file system without a device of its own, such as tmpfs or an overlay.
     pub(super) fn of(path: &Path) -> Result<Option<Self>> {
-        let id = fs::metadata(path)?.dev();
+        let id = rustix::fs::stat(path)?.st_dev;
         let (major, minor) = (rustix::fs::major(id), rustix::fs::minor(id));
         let directory = PathBuf::from(format!("/sys/dev/block/{major}:{minor}"));
         Ok(directory.exists().then_some(Self { directory }))
@@ -169,7 +169,9 @@ fn read_buffered(path: &Path, chunks: u32) -> Result<()> {
 }
 
 fn read_direct(path: &Path, chunks: u32) -> Result<()> {
-    let flags = OFlags::RDONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    let flags = OFlags::RDONLY | OFlags::CLOEXEC;
+    #[cfg(target_os = "linux")]
+    let flags = flags | OFlags::DIRECT;
     let file = rustix::fs::open(path, flags, Mode::empty()).context("cannot read directly")?;
     let file = File::from(file);
     concurrently(0..READERS, |first| {

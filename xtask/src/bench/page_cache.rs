@@ -5,7 +5,6 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use rustix::fs::{Advice, fadvise};
 
 /// Takes a file, or all files of a folder, out of the page cache.
 pub(super) fn evict(path: &Path) -> Result<()> {
@@ -22,6 +21,7 @@ pub(super) fn evict(path: &Path) -> Result<()> {
     };
     // Dirty pages cannot be evicted.
     file.sync_data()?;
-    fadvise(&file, 0, None, Advice::DontNeed)?;
+    #[cfg(target_os = "linux")]
+    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
     Ok(())
 }

@@ -135,8 +135,12 @@ fn run_step(step: &Step, run: &Run) -> Result<Entry> {
     Ok(entry)
 }
 
-/// The CPU time of this process and of the descendants that have been waited for.
+/// The CPU time of this process and of the descendants that have been waited for. Only Linux
+/// reports it.
 fn cpu_seconds() -> Result<f64> {
+    if cfg!(not(target_os = "linux")) {
+        return Ok(0.0);
+    }
     let usage = thalweg_testkit::Pid::new(std::process::id().try_into()?)?.usage();
     Ok(usage.context("cannot read the CPU time")?.cpu_seconds)
 }

@@ -2,7 +2,8 @@
 //!
 //! A process can set the parent-death signal only for itself. So each child starts as this program,
 //! sets the signal, and then executes its own program. The signal is sent when the spawning
-//! *thread* ends, so only the main thread starts children.
+//! *thread* ends, so only the main thread starts children. Where the system has no such signal, a
+//! [`Guard`] kills each child that runs in the background.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, OpenOptions};
@@ -12,9 +13,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, getppid, kill_process, set_parent_process_death_signal};
+use rustix::process::{Pid, Signal, getppid, kill_process};
+use thalweg_platform::platform;
 use tokio::time::{sleep, timeout};
 
+use super::guard::Guard;
 use crate::failure::Failure;
 
 /// The first argument of a child. The parent's process id, the program and its arguments follow.
@@ -49,7 +52,7 @@ pub(crate) fn become_child(args: &[OsString]) -> Failure {
     let [parent, program, arguments @ ..] = args else {
         return Failure::new(format!("{CHILD_OF} needs a process id and a program"));
     };
-    if let Err(cause) = set_parent_process_death_signal(Some(Signal::KILL)) {
+    if let Some(Err(cause)) = platform().tie_to_parent().map(|tie| tie()) {
         return Failure::new(format!("cannot tie this process to its parent: {cause}"));
     }
     // A parent that died before that call has caused no signal.
@@ -80,8 +83,7 @@ pub(super) fn own_program() -> Result<PathBuf, Failure> {
 
 /// A command that runs `program` by way of [`become_child`].
 fn tied_command(program: &Path) -> Command {
-    // Unlike the program's path, this link stays valid when a build replaces the file.
-    let mut command = Command::new("/proc/self/exe");
+    let mut command = Command::new(platform().running_program());
     command.args([CHILD_OF, &std::process::id().to_string()]);
     command.arg(program);
     command
@@ -100,6 +102,7 @@ pub(super) struct Child {
     name: String,
     process: std::process::Child,
     log: Option<Log>,
+    _guard: Option<Guard>,
 }
 
 impl Child {
@@ -108,6 +111,7 @@ impl Child {
         name: &str,
         program: &Path,
         arguments: &[&dyn AsRef<OsStr>],
+        input: Stdio,
         log: PathBuf,
     ) -> Result<Self, Failure> {
         let open = || {
@@ -129,10 +133,12 @@ impl Child {
             command.env(POSTGRES_WRITES, "on");
         }
 
+        let needs_guard = platform().tie_to_parent().is_none();
+        let guard = needs_guard.then(|| Guard::start(None)).transpose()?;
         // Ctrl-C reaches only the parent, which stops its children in order.
-        command.process_group(0);
-        command.stdin(Stdio::null()).stdout(stdout).stderr(stderr);
-        Self::spawn(name, &mut command, Some(Log { path: log, start }))
+        command.process_group(guard.as_ref().map_or(0, Guard::group));
+        command.stdin(input).stdout(stdout).stderr(stderr);
+        Self::spawn(name, &mut command, Some(Log { path: log, start }), guard)
     }
 
     /// Starts a child that shares this process's output and process group, so that it can show
@@ -143,10 +149,15 @@ impl Child {
         program: &Path,
         argument: &str,
     ) -> Result<Self, Failure> {
-        Self::spawn(name, tied_command(program).arg(argument), None)
+        Self::spawn(name, tied_command(program).arg(argument), None, None)
     }
 
-    fn spawn(name: &str, command: &mut Command, log: Option<Log>) -> Result<Self, Failure> {
+    fn spawn(
+        name: &str,
+        command: &mut Command,
+        log: Option<Log>,
+        guard: Option<Guard>,
+    ) -> Result<Self, Failure> {
         let process = command
             .spawn()
             .map_err(|cause| Failure::new(format!("cannot start {name}")).why(cause.to_string()))?;
@@ -155,6 +166,7 @@ impl Child {
             name: name.to_owned(),
             process,
             log,
+            _guard: guard,
         })
     }
 
@@ -174,7 +186,7 @@ impl Child {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    fn status(&mut self) -> Option<ExitStatus> {
+    pub(super) fn status(&mut self) -> Option<ExitStatus> {
         self.process.try_wait().ok().flatten()
     }
 

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::fs;
 use std::path::Path;
+use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -184,7 +185,13 @@ pub(super) async fn deploy(
             format!("thalweg-flow {command}"),
             directory.join("demo.log"),
         );
-        Child::start(&name, worker_program, &[&command, &argument, &option], log)
+        Child::start(
+            &name,
+            worker_program,
+            &[&command, &argument, &option],
+            Stdio::null(),
+            log,
+        )
     };
     if run("describe", Path::new(JOB))?.wait().await.success() {
         return Ok(());

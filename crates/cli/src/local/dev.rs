@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::ffi::OsStr;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
-use std::process::{ExitCode, ExitStatus};
+use std::process::{ExitCode, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -326,7 +326,13 @@ impl Layout {
             arguments.push(setting);
         }
         let log = self.directory.join("broker.log");
-        Child::start("the broker", &child::own_program()?, &arguments, log)
+        Child::start(
+            "the broker",
+            &child::own_program()?,
+            &arguments,
+            Stdio::null(),
+            log,
+        )
     }
 
     fn start_worker(&self) -> Result<Child, Failure> {
@@ -346,7 +352,13 @@ impl Layout {
             arguments.push(&"--query-unprotected");
         }
         let log = self.directory.join("worker.log");
-        Child::start("the worker", &self.worker_program, &arguments, log)
+        Child::start(
+            "the worker",
+            &self.worker_program,
+            &arguments,
+            Stdio::null(),
+            log,
+        )
     }
 
     fn summary(&self, stage: Stage, is_demo: bool) -> String {

@@ -1,13 +1,13 @@
 //! `thalweg up`: a cluster of several nodes on this machine, for trying failures and replication.
 
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::path::PathBuf;
+use std::process::{ExitCode, Stdio};
 
 use clap::Args;
 use tokio::time::sleep;
 
-use super::child::{self, BROKER_READY, Child, POLL_INTERVAL};
+use super::child::{self, Child, POLL_INTERVAL};
+use super::nodes::{Layout, Node, await_ready};
 use super::ports::{Ports, Reservation};
 use crate::commands::interrupt::Interrupt;
 use crate::failure::Failure;
@@ -91,32 +91,26 @@ async fn up(args: &UpArgs, out: &mut Output) -> Result<(), Failure> {
 /// Starts the nodes and reports those that exit. Returns when the start fails or all have exited.
 async fn serve(args: &UpArgs, out: &mut Output, nodes: &mut Vec<Child>) -> Result<(), Failure> {
     let http_ports = args.http_ports()?;
-    let (program, folder) = (child::own_program()?, child::create_directory(&args.data)?);
-    let file = |id: u16, ending: &str| folder.join(format!("node-{id}{ending}"));
-    for (id, &http_port) in (1..).zip(&http_ports) {
-        let settings = file(id, ".properties");
-        fs::write(&settings, properties(args, id, http_port, &file(id, "")))
-            .map_err(|cause| child::cannot_write(&settings, &cause))?;
-        let (name, log) = (format!("node {id}"), file(id, ".log"));
-        nodes.push(Child::start(
-            &name,
-            &program,
-            &[&"start", &"-f", &settings],
-            log,
-        )?);
+    let folder = child::create_directory(&args.data)?;
+    let node = |(id, http_port)| Node {
+        id,
+        client_port: args.client_port(id),
+        controller_port: args.controller_port(id),
+        http_port,
+    };
+    let layout = Layout {
+        folder: &folder,
+        nodes: (1..).zip(http_ports).map(node).collect(),
+    };
+    for node in &layout.nodes {
+        nodes.push(layout.start(node, &[], Stdio::null())?);
     }
 
-    let is_ready = |node: &Child| node.output().contains(BROKER_READY);
-    while !nodes.iter().all(is_ready) {
-        if let Some(exit) = nodes.iter_mut().find_map(Child::exit) {
-            return Err(exit);
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-    for ((id, node), http_port) in (1..).zip(nodes.iter()).zip(&http_ports) {
-        let (port, process) = (args.client_port(id), node.id());
+    await_ready(nodes).await?;
+    for (node, process) in layout.nodes.iter().zip(nodes.iter().map(Child::id)) {
+        let (id, address, url) = (node.id, node.address(), node.http_url());
         out.notice(format!(
-            "node {id}: 127.0.0.1:{port}, console http://127.0.0.1:{http_port}/ui, process {process}"
+            "node {id}: {address}, console {url}/ui, process {process}"
         ));
     }
 
@@ -127,17 +121,18 @@ async fn serve(args: &UpArgs, out: &mut Output, nodes: &mut Vec<Child>) -> Resul
         "Data, configuration and logs are in {}. Ctrl-C stops all nodes. Bootstrap servers:",
         folder.display()
     ));
-    let addresses = (1..=args.nodes).map(|id| format!("127.0.0.1:{}", args.client_port(id)));
-    let addresses = addresses.collect::<Vec<_>>().join(",");
+    let addresses = layout.bootstrap_servers();
     out.bytes(format!("{addresses}\n").as_bytes())?;
     out.flush()?;
-    let mut running: Vec<(u16, &mut Child)> = (1..).zip(nodes).collect();
+    let mut running = Vec::from_iter(layout.nodes.iter().zip(nodes));
     while !running.is_empty() {
         sleep(POLL_INTERVAL).await;
-        running.retain_mut(|(id, node)| {
-            let Some(exit) = node.exit() else { return true };
+        running.retain_mut(|(node, child)| {
+            let Some(exit) = child.exit() else {
+                return true;
+            };
             out.failure(&exit);
-            let settings = file(*id, ".properties");
+            let settings = layout.file(node, ".properties");
             let settings = settings.display();
             out.notice(format!("Start it again with: thalweg start -f {settings}"));
             false
@@ -145,27 +140,4 @@ async fn serve(args: &UpArgs, out: &mut Output, nodes: &mut Vec<Child>) -> Resul
     }
 
     Err(Failure::new("all nodes have exited"))
-}
-
-/// The `server.properties` of a node.
-fn properties(args: &UpArgs, id: u16, http_port: u16, data: &Path) -> String {
-    let controller = |id: u16| format!("127.0.0.1:{}", args.controller_port(id));
-    let voters = (1..=args.nodes).map(|id| format!("{id}@{}", controller(id)));
-    let voters = voters.collect::<Vec<_>>().join(",");
-    // A backslash escapes what follows it.
-    let data = data.display().to_string().replace('\\', "\\\\");
-    format!(
-        "# Overwritten by each `thalweg up`.\n\
-         node.id={id}\n\
-         process.roles=broker,controller\n\
-         listeners=PLAINTEXT://127.0.0.1:{},CONTROLLER://{}\n\
-         controller.listener.names=CONTROLLER\n\
-         controller.quorum.voters={voters}\n\
-         default.replication.factor={}\n\
-         log.dirs={data}\n\
-         thalweg.metrics.listener=127.0.0.1:{http_port}\n",
-        args.client_port(id),
-        controller(id),
-        args.nodes.min(3),
-    )
 }

@@ -374,7 +374,8 @@ class Driver:
 
 
 if __name__ == "__main__":
-    resource.setrlimit(resource.RLIMIT_DATA, (int(sys.argv[2]),) * 2)
+    if sys.platform == "linux":
+        resource.setrlimit(resource.RLIMIT_DATA, (int(sys.argv[2]),) * 2)
     Driver(sys.argv[1]).serve()
     # The threads of a function must not keep the process alive.
     os._exit(0)

@@ -5,6 +5,8 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use thalweg_platform::platform;
+
 use super::child;
 use super::frames::{Answer, Request};
 use crate::fault::Cause;
@@ -40,8 +42,7 @@ impl Process {
                 "this program cannot run the step, because it does not call `native::serve`";
             return Err(Cause::NoInstance(reason.to_owned()));
         }
-        // This is the running executable, even if its file has been replaced.
-        let mut child = Command::new("/proc/self/exe")
+        let mut child = Command::new(platform().running_program())
             .arg0("thalweg")
             .arg(child::ARGUMENT)
             .env_clear()

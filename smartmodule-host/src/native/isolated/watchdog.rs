@@ -4,6 +4,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
+use thalweg_platform::Usage;
 
 use super::frames::Limit;
 use crate::limits::{
@@ -108,8 +109,5 @@ impl Watchdog {
 
 /// The resident memory of this process, without the pages of its executable.
 fn anonymous_bytes() -> usize {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|it| it.strip_prefix("RssAnon:"));
-    let kib = line.and_then(|text| text.split_whitespace().next()?.parse::<usize>().ok());
-    kib.unwrap_or(0) << 10
+    usize::try_from(Usage::own().anonymous_bytes).unwrap_or(usize::MAX)
 }

@@ -9,27 +9,22 @@ use io_uring::{IoUring, opcode};
 use rustix::io::Errno;
 
 use super::is_shortage;
-use crate::limits::RING_SYNCS_MAX;
+use crate::{BatchSync, SYNC_BATCH_MAX};
 
-/// The result of a sync in a ring; `None` if the kernel has not run it.
-pub(super) type RingSync = Option<Result<(), Errno>>;
+pub(super) static RINGS: SyncRings = SyncRings {
+    idle: Mutex::new(Vec::new()),
+    is_forbidden: AtomicBool::new(false),
+};
 
 /// Each call has its own ring, so a bulk write never waits behind a checkpoint.
-#[derive(Default)]
 pub(super) struct SyncRings {
     idle: Mutex<Vec<IoUring>>,
-    /// The configuration, the kernel or a container forbids `io_uring`.
+    /// The kernel or a container forbids `io_uring`.
     is_forbidden: AtomicBool,
 }
 
-impl std::fmt::Debug for SyncRings {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "SyncRings({})", self.idle().len())
-    }
-}
-
 impl SyncRings {
-    pub(super) fn forbid(&self) {
+    fn forbid(&self) {
         self.is_forbidden.store(true, Ordering::Relaxed);
     }
 
@@ -43,7 +38,7 @@ impl SyncRings {
             return None;
         }
         let idle = self.idle().pop();
-        let entries = u32::try_from(RING_SYNCS_MAX).expect("it is small");
+        let entries = u32::try_from(SYNC_BATCH_MAX).expect("it is small");
         let ring = idle.map_or_else(|| IoUring::new(entries), Ok);
         if ring.as_ref().is_err_and(|error| !is_shortage(error)) {
             self.forbid();
@@ -51,9 +46,9 @@ impl SyncRings {
         ring.ok()
     }
 
-    /// Runs `fdatasync` on up to [`RING_SYNCS_MAX`] files at once.
+    /// Runs `fdatasync` on up to [`SYNC_BATCH_MAX`] files at once.
     #[expect(unsafe_code, reason = "the library cannot check an entry's lifetimes")]
-    pub(super) fn sync(&self, mut ring: IoUring, files: &[BorrowedFd<'_>]) -> Vec<RingSync> {
+    pub(super) fn sync(&self, mut ring: IoUring, files: &[BorrowedFd<'_>]) -> Vec<BatchSync> {
         for (file, number) in files.iter().zip(0..) {
             let sync = opcode::Fsync::new(Fd(file.as_raw_fd())).flags(FsyncFlags::DATASYNC);
             // SAFETY: The entry has no pointer. Its descriptor is borrowed until it has completed or
@@ -89,7 +84,7 @@ impl SyncRings {
     }
 }
 
-fn result_of(code: i32) -> RingSync {
+fn result_of(code: i32) -> BatchSync {
     if code >= 0 {
         return Some(Ok(()));
     }
