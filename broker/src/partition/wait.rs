@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use thalweg_log::GroupId;
 use thalweg_model::Tick;
-use thalweg_replica::{Isolation, WaiterId};
+use thalweg_replica::{Isolation, WaiterId, WatchId};
 use tokio::sync::oneshot;
 
 use super::Partitions;
@@ -29,6 +29,15 @@ impl Partitions {
     ///
     /// Returns false at once if too many readers wait. The caller then responds with what it has.
     pub(crate) async fn wait_for_more(self: &Rc<Self>, condition: WaitCondition) -> bool {
+        self.wait_with_watch(condition, None).await
+    }
+
+    /// Waits as [`Self::wait_for_more`] does, also for the partitions of a watch.
+    pub(crate) async fn wait_with_watch(
+        self: &Rc<Self>,
+        condition: WaitCondition,
+        watch: Option<WatchId>,
+    ) -> bool {
         let WaitCondition {
             groups,
             bytes,
@@ -39,6 +48,9 @@ impl Partitions {
         let Some(waiter) = waiter else {
             return false;
         };
+        if let Some(watch) = watch {
+            self.with_shard(|shard| shard.attach_watch(waiter, watch));
+        }
 
         let (wake, woken) = oneshot::channel();
         self.fetch_waiters.borrow_mut().insert(waiter, wake);

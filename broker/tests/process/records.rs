@@ -16,7 +16,10 @@ use thalweg_wire::messages::{
     ProduceRequest,
 };
 
-use crate::harness::{Broker, Client, batch, produce_request, topic_produce_data};
+use crate::harness::{
+    Broker, Client, batch, eventually, fetch_request, produce_request, topic_produce_data,
+};
+use crate::metrics::{ANY_PORT, MetricsPage};
 
 const OUT_OF_ORDER_SEQUENCE: i16 = 45;
 const UNKNOWN_TOPIC: i16 = 3;
@@ -210,6 +213,52 @@ fn fetch_with(client: &mut Client, topic: &str, bytes_min: i32, bytes_max: i32) 
     let response = response.expect("a fetch does not wait while records are available");
     let records = &response.responses[0].partitions[0].records;
     records.as_ref().map_or(0, Bytes::len)
+}
+
+#[test]
+fn a_fetch_session_reads_only_the_partitions_that_have_changed() {
+    const PARTITIONS: i32 = 200;
+    const READS: &str = "kafka_server_brokertopicmetrics_totalfetchrequests_total";
+    let dir = TempDir::new().unwrap();
+    let broker = Broker::start_with(
+        dir.path(),
+        &[ANY_PORT, &format!("num.partitions={PARTITIONS}")],
+    );
+    let (mut producer, mut consumer) = (broker.connect(), broker.connect());
+    producer.create_topic("wide").unwrap();
+    let topic = |partition, offset| fetch_request("wide", partition, offset).topics;
+    let mut request = FetchRequest {
+        session_epoch: 0,
+        topics: (0..PARTITIONS).flat_map(|it| topic(it, 0)).collect(),
+        ..fetch_request("wide", 0, 0)
+    };
+    assert!(eventually(|| {
+        let response = consumer.call(&request, 11).unwrap();
+        request.session_id = response.session_id;
+        response.responses[0]
+            .partitions
+            .iter()
+            .all(|it| it.error_code == 0)
+    }));
+    (request.topics, request.max_wait_ms) = (Vec::new(), 600_000);
+
+    let mut reads = Vec::new();
+    for partition in (0..PARTITIONS).step_by(10) {
+        request.session_epoch += 1;
+        consumer.send(&request, 11).unwrap();
+        let records = batch(&[vec![7]], None);
+        let size = records.len();
+        assert_eq!(producer.produce("wide", partition, records).unwrap().0, 0);
+        let response = consumer.receive_response::<FetchRequest>(11).unwrap();
+        let found = response.responses[0].partitions.iter();
+        let found = found.map(|it| (it.partition_index, it.records.as_ref().map(Bytes::len)));
+        assert_eq!(Vec::from_iter(found), [(partition, Some(size))]);
+        request.topics = topic(partition, 1);
+        reads.push(MetricsPage::scrape(&broker).count(&format!("{READS}{{topic=\"wide\"}}")));
+    }
+    // A fetch reads the partition that the client has moved and the one with the new record, except
+    // when the session is refreshed.
+    assert_eq!(reads.windows(2).map(|it| it[1] - it[0]).min(), Some(2));
 }
 
 #[test]

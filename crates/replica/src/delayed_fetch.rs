@@ -7,6 +7,7 @@ use thalweg_model::Tick;
 
 use crate::Isolation;
 use crate::limits::WAITER_GROUPS_INLINE_MAX;
+use crate::watches::{WatchId, Watches};
 
 /// Identifies a waiting fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,6 +19,7 @@ struct Waiter {
     bytes_needed: usize,
     isolation: Isolation,
     deadline: Tick,
+    watch: Option<WatchId>,
 }
 
 /// Data that has become readable in a partition.
@@ -50,6 +52,8 @@ pub(crate) struct Waiters {
     /// Large fetches that have ended and are still in `by_group`. One record can wake hundreds of
     /// them, so each later wait or tick removes one.
     ended: Vec<(WaiterId, Vec<GroupId>)>,
+    pub(crate) watches: Watches,
+    by_watch: BTreeMap<WatchId, WaiterId>,
 }
 
 impl Waiters {
@@ -77,9 +81,29 @@ impl Waiters {
                 bytes_needed,
                 isolation,
                 deadline,
+                watch: None,
             },
         );
         id
+    }
+
+    /// Makes a fetch wait for the partitions of a watch too.
+    pub(crate) fn attach(&mut self, id: WaiterId, watch: WatchId) {
+        if let Some(waiter) = self.waiters.get_mut(&id) {
+            waiter.watch = Some(watch);
+            self.by_watch.insert(watch, id);
+        }
+    }
+
+    /// Moves a partition that has changed from its watches to the fetches that wait on those.
+    fn notify_watches(&mut self, group: GroupId) {
+        while let Some(watch) = self.watches.notify_next(group) {
+            if let Some(&id) = self.by_watch.get(&watch) {
+                let waiter = self.waiters.get_mut(&id).expect("an indexed waiter exists");
+                waiter.groups.push(group);
+                self.by_group.insert((group, id));
+            }
+        }
     }
 
     /// Forgets a waiter whose connection is gone or that was woken.
@@ -88,6 +112,9 @@ impl Waiters {
             return;
         };
         self.by_deadline.remove(&(waiter.deadline, id));
+        if let Some(watch) = waiter.watch {
+            self.by_watch.remove(&watch);
+        }
         let is_small = waiter.groups.len() <= WAITER_GROUPS_INLINE_MAX;
         self.ended.push((id, waiter.groups));
         if is_small {
@@ -105,6 +132,7 @@ impl Waiters {
 
     /// Removes and returns the waiters on `group` that now have, or may have, enough bytes.
     pub(crate) fn on_new_data(&mut self, group: GroupId, data: NewData) -> Vec<WaiterId> {
+        self.notify_watches(group);
         let mut woken = Vec::new();
         for id in self.of_group(group) {
             let waiter = self.waiters.get_mut(&id).expect("an indexed waiter exists");
@@ -126,6 +154,7 @@ impl Waiters {
     /// Removes and returns all waiters on `group`, after a change such as a new leader or log
     /// start.
     pub(crate) fn on_change(&mut self, group: GroupId) -> Vec<WaiterId> {
+        self.notify_watches(group);
         let woken = self.of_group(group);
         self.remove_all(&woken);
         woken
@@ -183,6 +212,27 @@ mod tests {
         assert_eq!(waiters.on_new_data(B, bytes(40)), [fetch]);
         assert_eq!(waiters.on_new_data(A, bytes(1_000)), []);
         assert_eq!(waiters.next_deadline(), None);
+    }
+
+    #[test]
+    fn a_watch_reports_each_partition_once_and_its_fetch_counts_all_bytes() {
+        let mut waiters = Waiters::default();
+        let [watch, abandoned] = [(); 2].map(|()| waiters.watches.create());
+        for group in [A, B] {
+            waiters.watches.add(watch, group);
+            waiters.watches.add(abandoned, group);
+        }
+        waiters.watches.remove(abandoned, B);
+        let fetch = waiters.add(Vec::new(), 100, Isolation::Committed, Tick(1_000));
+        waiters.attach(fetch, watch);
+
+        assert_eq!(waiters.on_new_data(A, bytes(60)), []);
+        assert_eq!(waiters.on_new_data(A, bytes(40)), [fetch]);
+        assert_eq!(waiters.on_change(B), []);
+        assert_eq!(waiters.watches.take_changed(watch), [A, B]);
+        assert_eq!(waiters.watches.take_changed(watch), []);
+        assert_eq!(waiters.watches.take_changed(abandoned), [A]);
+        assert!(waiters.by_group.is_empty() && waiters.by_watch.is_empty());
     }
 
     #[test]

@@ -46,6 +46,7 @@ mod quiesce;
 mod read;
 mod rebuild;
 mod recovery;
+mod released;
 mod remains;
 mod replace_log;
 mod replicas;
@@ -64,6 +65,7 @@ mod throttle;
 mod tier;
 mod unclean_election;
 mod validate;
+mod watches;
 mod write_behind;
 mod write_caching;
 
@@ -102,6 +104,7 @@ pub use takeover::PairedReplica;
 pub use thalweg_log::producers::Origin;
 pub use tier::{TierChange, TierStatus};
 pub use unclean_election::{LogEnd, UncleanElection};
+pub use watches::{WatchId, Watches};
 pub use write_behind::{RangeWriteJob, RangesWritten};
 #[doc(hidden)]
 pub use write_caching::{CacheLimits, CacheScope};

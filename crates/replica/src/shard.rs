@@ -37,7 +37,7 @@ use crate::tail::TailBudget;
 use crate::throttle::ReassignmentThrottle;
 use crate::write_behind::WriteBehind;
 use crate::write_caching::WriteCaching;
-use crate::{Effect, Isolation, SalvageJob, WaiterId};
+use crate::{Effect, Isolation, SalvageJob, WaiterId, WatchId, Watches};
 
 /// The fixed configuration of a shard.
 #[derive(Clone, Debug)]
@@ -396,6 +396,18 @@ impl<D: Disk> Shard<D> {
         }
         let waiters = &mut self.waiters;
         Some(waiters.add(groups, bytes_needed, isolation, deadline))
+    }
+
+    /// Makes a waiting fetch count the partitions of a watch as its own.
+    #[doc(hidden)]
+    pub fn attach_watch(&mut self, waiter: WaiterId, watch: WatchId) {
+        self.waiters.attach(waiter, watch);
+    }
+
+    /// The idle partitions of readers.
+    #[doc(hidden)]
+    pub fn watches(&mut self) -> &mut Watches {
+        &mut self.waiters.watches
     }
 
     /// Forgets a waiting fetch whose connection is gone.

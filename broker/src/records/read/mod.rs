@@ -16,7 +16,7 @@ use thalweg_log::disk::RealDisk;
 use thalweg_log::{AbortedTxn, GroupId};
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_replica::{
-    AccessError, FoundOffset, Isolation, Marks, OffsetTarget, Piece, Read, ReadRequest,
+    AccessError, FoundOffset, Isolation, Marks, OffsetTarget, Piece, Read, ReadRequest, WatchId,
 };
 
 pub(crate) use self::error::ReadError;
@@ -99,14 +99,15 @@ impl Reader {
     pub(crate) async fn wait(
         &self,
         condition: WaitCondition,
+        watch: Option<WatchId>,
         downloads: Vec<TierReadRequest>,
     ) -> bool {
         if downloads.is_empty() {
-            return self.partitions.wait_for_more(condition).await;
+            return self.partitions.wait_with_watch(condition, watch).await;
         }
         tokio::select! {
             () = self.tiered.await_any_download(downloads) => true,
-            has_waited = self.partitions.wait_for_more(condition) => has_waited,
+            has_waited = self.partitions.wait_with_watch(condition, watch) => has_waited,
         }
     }
 

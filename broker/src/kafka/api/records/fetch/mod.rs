@@ -18,7 +18,9 @@
 //!
 //! Not done: a replica id is ignored, so that no client sees more than a consumer.
 
+mod idle;
 mod read;
+mod requested;
 pub(crate) mod session;
 mod views;
 
@@ -33,8 +35,10 @@ use thalweg_wire::messages::FetchRequest;
 use thalweg_wire::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
 use thalweg_wire::{ApiKey, Message};
 
+use self::idle::IdlePartitions;
 use self::read::{Limits, PartitionRead, Pass};
-use self::session::{FetchKind, RequestedPartition};
+use self::requested::{LAST_PLACE, RequestedPartition};
+use self::session::{FetchContext, FetchKind};
 use super::new_leader::{NewLeaders, await_leaders, moved_partition};
 use crate::kafka::KafkaApi;
 use crate::kafka::api::permission::Rights;
@@ -58,6 +62,8 @@ struct Fetch {
     header: RequestHeader,
     kind: FetchKind,
     requested: Vec<RequestedPartition>,
+    /// The other partitions of the session.
+    idle: Option<IdlePartitions>,
     limits: Limits,
     bytes_min: usize,
     started: Tick,
@@ -107,7 +113,12 @@ fn handle(call: Call) -> Reply {
         header.version,
         header.client_id.as_deref(),
     );
-    let fetch = Fetch {
+    let new_idle = || {
+        (opened.kind != FetchKind::Sessionless)
+            .then(|| IdlePartitions::new(&kafka, &request, header.version))
+    };
+    let mut fetch = Fetch {
+        idle: opened.idle.or_else(new_idle),
         limits,
         bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
         started: now,
@@ -120,6 +131,13 @@ fn handle(call: Call) -> Reply {
     };
 
     if fetch.has_views() {
+        // The readers of views refer to their partitions by position, so all stay active.
+        if let Some(mut idle) = fetch.idle.take() {
+            idle.wake_all(&mut fetch.requested);
+        }
+        for requested in &mut fetch.requested {
+            requested.place = LAST_PLACE;
+        }
         return Reply::later(fetch.serve_views());
     }
 
@@ -201,7 +219,8 @@ impl Fetch {
         let enough = bytes >= self.bytes_min
             || found.iter().any(PartitionRead::cannot_wait)
             || self.kafka.clock.tick() >= self.deadline_of(&found)
-            || found.iter().all(PartitionRead::is_denied);
+            || (found.iter().all(PartitionRead::is_denied)
+                && self.idle.as_ref().is_none_or(IdlePartitions::is_empty));
         let awaited = found.iter().filter_map(|found| found.download);
         if enough {
             // Start the downloads now, so that the client's next fetch finds the records.
@@ -230,12 +249,20 @@ impl Fetch {
         self.deadline.max(self.started.after(timeout))
     }
 
-    async fn wait(self, mut shortfall: Shortfall, since: Tick) -> Outcome {
+    /// Adds the idle partitions that have changed to the next read, and returns whether there are any.
+    fn wake_changed(&mut self) -> bool {
+        self.idle
+            .as_mut()
+            .is_some_and(|it| it.wake_changed(&mut self.requested))
+    }
+
+    async fn wait(mut self, mut shortfall: Shortfall, since: Tick) -> Outcome {
         loop {
-            if !self.wait_for(shortfall).await {
+            if !self.wake_changed() && !self.wait_for(shortfall).await {
                 let found = Pass::begin(&self).complete(&self).await.found;
                 return self.verify_and_finish(found).await;
             }
+            self.wake_changed();
             match self.read(Pass::begin(&self)).await {
                 Ok(found) => {
                     let waited = self.kafka.clock.tick().0 - since.0;
@@ -280,7 +307,11 @@ impl Fetch {
             isolation: self.limits.isolation,
             deadline: shortfall.deadline,
         };
-        self.kafka.reader.wait(awaited, shortfall.downloads).await
+        let watch = self.idle.as_ref().map(|it| it.watch);
+        self.kafka
+            .reader
+            .wait(awaited, watch, shortfall.downloads)
+            .await
     }
 
     fn record_metrics(&self, found: &PartitionRead) {
@@ -302,6 +333,26 @@ impl Fetch {
         }
     }
 
+    /// Returns the partitions to the session in their new order. Each idle one comes with its group.
+    fn close_session(&mut self, all: impl Iterator<Item = (RequestedPartition, Option<GroupId>)>) {
+        let active = all.filter_map(|(mut requested, group)| {
+            if let Some(idle) = &mut self.idle {
+                idle.assign_place(&mut requested);
+                if let Some(group) = group {
+                    return idle.add(group, requested);
+                }
+            }
+            Some(requested)
+        });
+        let context = FetchContext {
+            kind: self.kind,
+            requested: active.collect(),
+            idle: self.idle.take(),
+        };
+        let now = self.kafka.clock.tick();
+        self.kafka.fetch_sessions.borrow_mut().close(context, now);
+    }
+
     fn finish(mut self, mut found: Vec<PartitionRead>) -> Outcome {
         let incremental = matches!(self.kind, FetchKind::Incremental(_));
         let client = self.header.client_id.as_deref().unwrap_or_default();
@@ -321,6 +372,11 @@ impl Fetch {
         let mut leaders = NewLeaders::new(&kafka, &peer);
         for (mut requested, found) in std::mem::take(&mut self.requested).into_iter().zip(found) {
             self.record_metrics(&found);
+            let offset = requested.partition.fetch_offset;
+            let idle_group = self
+                .idle
+                .as_ref()
+                .and_then(|_| found.idle_group(&kafka, offset));
             let mut partition = found.partition;
             if partition.error_code != 0 && self.header.version >= NEW_LEADER_FROM {
                 let route = read::route(&kafka, &requested, &self.limits);
@@ -342,17 +398,13 @@ impl Fetch {
                 push(&mut topics, &requested, partition);
             }
             if has_data {
-                with_data.push(requested);
+                requested.place = LAST_PLACE;
+                with_data.push((requested, None));
             } else {
-                without_data.push(requested);
+                without_data.push((requested, idle_group));
             }
         }
-        without_data.append(&mut with_data);
-        let now = self.kafka.clock.tick();
-        self.kafka
-            .fetch_sessions
-            .borrow_mut()
-            .close(self.kind, without_data, now);
+        self.close_session(without_data.into_iter().chain(with_data));
         let endpoints = leaders.endpoints().map(|endpoint| NodeEndpoint {
             node_id: endpoint.node_id,
             host: endpoint.host,

@@ -13,7 +13,7 @@ use thalweg_wire::messages::FetchRequest;
 use thalweg_wire::messages::fetch_response::{AbortedTransaction, EpochEndOffset};
 
 use super::Fetch;
-use super::session::{RequestedPartition, TopicKey};
+use super::requested::{RequestedPartition, TopicKey};
 use crate::cluster::TopicRoute;
 use crate::errors;
 use crate::kafka::KafkaApi;
@@ -138,6 +138,26 @@ impl PartitionRead {
         }
     }
 
+    fn is_outdated(&self, kafka: &KafkaApi) -> bool {
+        self.group.is_some_and(|group| {
+            let marks = kafka.partitions.marks(group, None);
+            let marks = marks.or_else(|_| kafka.partitions.follower_marks(group, None));
+            !marks.is_ok_and(|marks| {
+                marks.high_watermark.value() == self.partition.high_watermark
+                    && marks.last_stable.value() == self.partition.last_stable_offset
+            })
+        })
+    }
+
+    /// Returns the partition, if another read at `offset` would find nothing until it changes.
+    pub(super) fn idle_group(&self, kafka: &KafkaApi, offset: i64) -> Option<GroupId> {
+        let is_idle = offset >= self.partition.last_stable_offset
+            && self.partition.records.is_empty()
+            && !self.cannot_wait()
+            && !self.is_outdated(kafka);
+        self.group.filter(|_| is_idle)
+    }
+
     /// Whether the client is sent to another replica.
     pub(super) fn has_preferred_replica(&self) -> bool {
         self.partition.preferred_read_replica.is_some()
@@ -214,17 +234,7 @@ impl Pass {
 
     /// Whether a partition has changed since it was read. A wait that begins now would miss that.
     pub(super) fn is_outdated(&self, kafka: &KafkaApi) -> bool {
-        let has_changed = |found: &PartitionRead| {
-            found.group.is_some_and(|group| {
-                let marks = kafka.partitions.marks(group, None);
-                let marks = marks.or_else(|_| kafka.partitions.follower_marks(group, None));
-                !marks.is_ok_and(|marks| {
-                    marks.high_watermark.value() == found.partition.high_watermark
-                        && marks.last_stable.value() == found.partition.last_stable_offset
-                })
-            })
-        };
-        self.has_waited && self.found.iter().any(has_changed)
+        self.has_waited && self.found.iter().any(|it| it.is_outdated(kafka))
     }
 
     fn advance(&mut self, fetch: &Fetch) -> Result<(), Interruption> {

@@ -1,51 +1,14 @@
 //! Fetch sessions (KIP-227), which let a client list its partitions once instead of in every fetch.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use thalweg_model::{ErrorCode, Tick, Uuid};
-use thalweg_wire::Str;
+use thalweg_model::{ErrorCode, Tick};
 use thalweg_wire::messages::FetchRequest;
-use thalweg_wire::messages::fetch_request::FetchPartition;
 
+use super::idle::IdlePartitions;
+use super::requested::{RequestedPartition, take_partitions, update};
 use crate::limits::FETCH_SESSION_IDLE;
-
-/// A topic as the client names it: by id from version 13, by name before.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct TopicKey {
-    pub(super) id: Uuid,
-    pub(super) name: Str,
-}
-
-/// A partition of a fetch, with the offsets last reported to the client.
-#[derive(Clone, Debug)]
-pub(crate) struct RequestedPartition {
-    pub(super) topic: TopicKey,
-    pub(super) partition: FetchPartition,
-    /// High watermark and log start offset in the last response that included this partition.
-    last_reported: Option<(i64, i64)>,
-}
-
-impl RequestedPartition {
-    fn new(topic: TopicKey, partition: FetchPartition) -> Self {
-        Self {
-            topic,
-            partition,
-            last_reported: None,
-        }
-    }
-
-    /// Identifies the partition. The index comes first because it is cheapest to compare.
-    fn sort_key(&self) -> (i32, &TopicKey) {
-        (self.partition.partition, &self.topic)
-    }
-
-    /// Records the offsets being reported, and returns whether they changed.
-    pub(super) fn update_reported(&mut self, high_watermark: i64, log_start: i64) -> bool {
-        let offsets = (high_watermark, log_start);
-        self.last_reported.replace(offsets) != Some(offsets)
-    }
-}
 
 #[derive(Debug)]
 struct Session {
@@ -53,6 +16,7 @@ struct Session {
     owner: Rc<str>,
     next_epoch: i32,
     requested: Vec<RequestedPartition>,
+    idle: Option<IdlePartitions>,
     last_used: Tick,
     /// Whether an in-flight fetch currently holds the partitions.
     in_flight: bool,
@@ -90,7 +54,9 @@ impl FetchKind {
 #[derive(Debug)]
 pub(super) struct FetchContext {
     pub(super) kind: FetchKind,
+    /// The partitions to read, in order.
     pub(super) requested: Vec<RequestedPartition>,
+    pub(super) idle: Option<IdlePartitions>,
 }
 
 impl Sessions {
@@ -113,6 +79,7 @@ impl Sessions {
             return Ok(FetchContext {
                 kind: FetchKind::Sessionless,
                 requested: take_partitions(request),
+                idle: None,
             });
         }
 
@@ -131,7 +98,11 @@ impl Sessions {
             } else {
                 FetchKind::Sessionless
             };
-            return Ok(FetchContext { kind, requested });
+            return Ok(FetchContext {
+                kind,
+                requested,
+                idle: None,
+            });
         }
 
         let session = self
@@ -147,21 +118,25 @@ impl Sessions {
         session.last_used = now;
         session.in_flight = true;
         let mut requested = std::mem::take(&mut session.requested);
+        if let Some(idle) = &mut session.idle {
+            idle.wake_for((request, version), now, &mut requested);
+        }
         update(&mut requested, request);
         Ok(FetchContext {
             kind: FetchKind::Incremental(id),
             requested,
+            idle: session.idle.take(),
         })
     }
 
     /// Returns the partitions to their session. The caller puts those that returned data last, so
     /// that the others are read first next time.
-    pub(super) fn close(&mut self, kind: FetchKind, requested: Vec<RequestedPartition>, now: Tick) {
-        let (FetchKind::Full(id) | FetchKind::Incremental(id)) = kind else {
+    pub(super) fn close(&mut self, context: FetchContext, now: Tick) {
+        let (FetchKind::Full(id) | FetchKind::Incremental(id)) = context.kind else {
             return;
         };
         if let Some(session) = self.sessions.get_mut(&id) {
-            session.requested = requested;
+            (session.requested, session.idle) = (context.requested, context.idle);
             session.in_flight = false;
             session.last_used = now;
         }
@@ -197,6 +172,7 @@ impl Sessions {
             owner: Rc::clone(owner),
             next_epoch: 1,
             requested: Vec::new(),
+            idle: None,
             last_used: now,
             in_flight: true,
         };
@@ -205,66 +181,10 @@ impl Sessions {
     }
 }
 
-fn take_partitions(request: &mut FetchRequest) -> Vec<RequestedPartition> {
-    let topics = std::mem::take(&mut request.topics).into_iter();
-    topics
-        .flat_map(|topic| {
-            // A session outlives the request, so the name must not pin the request's buffer.
-            let key = TopicKey {
-                id: topic.topic_id,
-                name: topic.topic.detached(),
-            };
-            topic
-                .partitions
-                .into_iter()
-                .map(move |partition| RequestedPartition::new(key.clone(), partition))
-        })
-        .collect()
-}
-
-/// Applies what an incremental fetch adds, changes and forgets.
-fn update(requested: &mut Vec<RequestedPartition>, request: &mut FetchRequest) {
-    let forgotten = std::mem::take(&mut request.forgotten_topics_data);
-    let forgotten = forgotten.iter().flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions.map(|&partition| (topic.topic_id, topic.topic.as_str(), partition))
-    });
-    let forgotten: BTreeSet<_> = forgotten.collect();
-    if !forgotten.is_empty() {
-        requested.retain(|known| {
-            !forgotten.contains(&(
-                known.topic.id,
-                known.topic.name.as_str(),
-                known.partition.partition,
-            ))
-        });
-    }
-
-    // If a partition is listed twice, the last entry wins.
-    let mut updates: Vec<(usize, RequestedPartition)> =
-        take_partitions(request).into_iter().enumerate().collect();
-    updates.sort_by(|(a, one), (b, other)| one.sort_key().cmp(&other.sort_key()).then(b.cmp(a)));
-    updates.dedup_by(|(_, earlier), (_, last)| earlier.sort_key() == last.sort_key());
-
-    let mut are_known = vec![false; updates.len()];
-    for known in requested.iter_mut() {
-        let found = updates.binary_search_by(|(_, new)| new.sort_key().cmp(&known.sort_key()));
-        if let Ok(index) = found {
-            known.partition = updates[index].1.partition.clone();
-            are_known[index] = true;
-        }
-    }
-
-    let mut are_known = are_known.into_iter();
-    updates.retain(|_| are_known.next() == Some(false));
-    updates.sort_by_key(|(index, _)| *index);
-    requested.extend(updates.into_iter().map(|(_, new)| new));
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_wire::messages::fetch_request::{FetchTopic, ForgottenTopic};
+    use thalweg_wire::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
     const SESSIONS_MAX: usize = 10;
 
@@ -315,7 +235,7 @@ mod tests {
             .unwrap();
         let id = context.kind.id();
         assert_eq!(context.kind, FetchKind::Full(id));
-        sessions.close(context.kind, context.requested, now);
+        sessions.close(context, now);
 
         let context = sessions
             .open(
@@ -328,7 +248,7 @@ mod tests {
             .unwrap();
         assert_eq!(context.kind, FetchKind::Incremental(id));
         assert_eq!(offsets(&context), [(0, 5), (1, 9), (2, 1)]);
-        sessions.close(context.kind, context.requested, now);
+        sessions.close(context, now);
 
         let mut twice = request(id, 2, &[(7, 1), (1, 3), (4, 2), (1, 10), (7, 5)]);
         let context = sessions
@@ -336,7 +256,7 @@ mod tests {
             .unwrap();
         let known = [(0, 5), (1, 10), (2, 1), (4, 2), (7, 5)];
         assert_eq!(offsets(&context), known);
-        sessions.close(context.kind, context.requested, now);
+        sessions.close(context, now);
 
         let mut forget = request(id, 3, &[]);
         forget.forgotten_topics_data = vec![ForgottenTopic {
@@ -383,7 +303,7 @@ mod tests {
             )
             .unwrap();
         let id = context.kind.id();
-        sessions.close(context.kind, context.requested, Tick(0));
+        sessions.close(context, Tick(0));
 
         let mut open = |id, epoch| {
             sessions
