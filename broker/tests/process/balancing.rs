@@ -121,6 +121,34 @@ fn rebalance_spreads_the_replicas_and_leaders_of_every_topic() {
 }
 
 #[test]
+fn the_replication_factor_of_one_topic_is_raised_and_lowered() {
+    let mut cluster = growing(3, &[]);
+    cluster.start_missing();
+    let node = cluster.node(0);
+    cli(node, "topic create one other --partitions 3 --replicas 1");
+    cli(node, "produce one --value kept");
+    let total = |topic| replica_counts(&cluster, topic).into_values().sum::<usize>();
+    for (options, refusal, expected) in [
+        ("4", Some("too few brokers"), 3),
+        ("3 --set min.insync.replicas=3", None, 9),
+        ("2", Some("add --set min.insync.replicas=2"), 9),
+        ("2 --set min.insync.replicas=2", None, 6),
+    ] {
+        let line = format!("topic alter one --replicas {options}");
+        match refusal {
+            Some(text) => assert_cli_fails(node, &line, text),
+            None => drop(cli(node, &line)),
+        }
+        assert!(eventually(|| total("one") == expected), "{line}");
+    }
+    assert_eq!(total("other"), 3);
+    assert_eq!(
+        cli(node, "consume one --from-beginning --count 1"),
+        "kept\n"
+    );
+}
+
+#[test]
 fn internal_topic_that_was_spread_over_two_nodes_gets_three_replicas() {
     const OFFSETS: &str = "__consumer_offsets";
     let roles = [COMBINED, BROKER, BROKER];

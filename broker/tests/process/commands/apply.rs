@@ -89,7 +89,7 @@ fn a_file_is_applied_exported_changed_and_pruned() {
 #[test]
 fn pruning_spares_the_own_user_and_topics_in_use() {
     let (broker, _data) = start();
-    let before = b"topics: [{name: _flow-status, partitions: 1}, {name: totals}, {name: refused}, {name: unused}]
+    let before = b"topics: [{name: _flow-status, partitions: 1}, {name: totals}, {name: refused}, {name: table}, {name: unused}]
 users: [{name: admin, password: '${env:PATH}'}, {name: unused, password: '${env:PATH}'}]";
     let after = b"users: []
 topics: [{name: orders, configs: {produce.errors.deadletterqueue.topic.name: refused}}]";
@@ -98,6 +98,13 @@ topics: [{name: orders, configs: {produce.errors.deadletterqueue.topic.name: ref
         r#"sasl.jaas.config=x.ScramLoginModule required username="admin";"#,
     ] {
         run_ok(&broker, &["apply", "-"], before);
+        let kind = thalweg_client::tables::RESOURCE_TYPE;
+        assert_eq!(
+            broker
+                .connect()
+                .set_config(kind, "table", "definition", "{}"),
+            0
+        );
         let report = br#"{"reported_at_ms":0,"topics":["totals"]}"#;
         run_ok(
             &broker,
@@ -113,7 +120,7 @@ topics: [{name: orders, configs: {produce.errors.deadletterqueue.topic.name: ref
         let names = state.lines().filter_map(|it| it.strip_prefix("  - name: "));
         assert_eq!(
             Vec::from_iter(names.map(|it| it.trim_matches('"'))),
-            ["orders", "refused", "totals", "admin"]
+            ["orders", "refused", "table", "totals", "admin"]
         );
     }
 }

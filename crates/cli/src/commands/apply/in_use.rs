@@ -7,16 +7,25 @@ use thalweg_credentials::jaas;
 use super::file::{File, TOPIC_REFERENCES};
 use super::state::{State, is_managed};
 use crate::commands::topic::jobs;
+use crate::failure::Failure;
 use crate::session::Session;
 
-/// Spares the topics that a job uses, or that a config in the file names.
-pub(super) async fn spare_topics(session: &mut Session, file: &File, state: &mut State) {
+/// Spares SQL's tables, and the topics that a job uses or that a config in the file names.
+pub(super) async fn spare_topics(
+    session: &mut Session,
+    file: &File,
+    state: &mut State,
+) -> Result<(), Failure> {
     let entries = file.topics.iter().flatten().map(|it| &it.value);
     let listed = BTreeSet::from_iter(entries.clone().map(|it| &it.name));
     let mut others = Vec::from_iter(state.topics.keys().cloned());
     others.retain(|it| !listed.contains(it) && !is_managed(it));
 
     let mut uses = jobs::uses(&session.client, &others).await;
+    let tables = session.client.table_entries(None).await?;
+    for topic in others.iter().filter(|it| tables.contains_key(*it)) {
+        uses.insert(("the SQL catalog".to_owned(), topic.clone()));
+    }
     for entry in entries {
         let named = TOPIC_REFERENCES
             .iter()
@@ -32,6 +41,7 @@ pub(super) async fn spare_topics(session: &mut Session, file: &File, state: &mut
             ));
         }
     }
+    Ok(())
 }
 
 /// Spares the user of this command, who may be the cluster's only administrator.

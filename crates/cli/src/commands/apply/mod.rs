@@ -60,7 +60,7 @@ pub(crate) async fn execute(session: &mut Session, args: ApplyArgs) -> Result<()
     let file = read(path).map_err(|cause| unchanged(Failure::new(format!("{path}: {cause}"))))?;
     let mut state = State::read(&session.client, Some(&file)).await?;
     if args.prune.contains(&Kind::Topics) {
-        in_use::spare_topics(session, &file, &mut state).await;
+        in_use::spare_topics(session, &file, &mut state).await?;
     }
     if args.prune.contains(&Kind::Users) {
         in_use::spare_own_user(session, &file, &mut state);

@@ -11,6 +11,7 @@ mod leaderless;
 mod maintenance;
 pub(crate) mod moving;
 mod reassignment;
+pub(super) mod replication_factor;
 mod without_balancer;
 
 use std::collections::BTreeSet;

@@ -225,7 +225,7 @@ async fn execute(
         without_balancer::plan(
             session,
             nodes,
-            request.replicas_min.unsigned_abs().into(),
+            |_| request.replicas_min.unsigned_abs().into(),
             lowest,
         )
         .await?

@@ -27,7 +27,7 @@ use crate::session::Session;
 pub(super) async fn plan(
     session: &mut Session,
     nodes: Vec<Node>,
-    replicas_min: usize,
+    replicas_min: impl Fn(&str) -> usize,
     lowest: Goal,
 ) -> Result<Preview, Failure> {
     await_reassignments(session, 0).await?;
@@ -46,7 +46,11 @@ pub(super) async fn plan(
         Topic {
             partitions: partitions.collect(),
             // The controller manages the replication factor of internal topics.
-            replicas_min: if topic.is_internal { 0 } else { replicas_min },
+            replicas_min: if topic.is_internal {
+                0
+            } else {
+                replicas_min(topic.name.as_deref().unwrap_or_default())
+            },
         }
     });
     let cluster = Cluster {

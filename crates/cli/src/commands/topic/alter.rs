@@ -6,6 +6,7 @@ use thalweg_wire::messages::create_partitions_request::CreatePartitionsTopic;
 
 use crate::client::{Client, check_text};
 use crate::commands::checks::existing_topic;
+use crate::commands::cluster::replication_factor;
 use crate::commands::settings::{self, Kind};
 use crate::failure::Failure;
 use crate::key_value::key_value;
@@ -14,7 +15,7 @@ use crate::session::Session;
 
 /// Arguments of `thalweg topic alter`.
 #[derive(Args, Debug)]
-#[command(group = ArgGroup::new("changes").required(true).multiple(true).args(["set", "unset"]))]
+#[command(group = ArgGroup::new("changes").required(true).multiple(true).args(["set", "unset", "replicas"]))]
 pub(crate) struct AlterArgs {
     /// Topic name
     name: String,
@@ -24,6 +25,9 @@ pub(crate) struct AlterArgs {
     /// A config to reset to its default; may be repeated
     #[arg(short, long, value_name = "KEY")]
     unset: Vec<String>,
+    /// New replication factor; the command waits until the replicas are copied
+    #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    replicas: Option<u16>,
 }
 
 /// Arguments of `thalweg topic add-partitions`.
@@ -49,12 +53,17 @@ pub(crate) async fn execute(session: &mut Session, args: AlterArgs) -> Result<()
     let set = args.set.into_iter().map(|(key, value)| (key, Some(value)));
     let unset = args.unset.into_iter().map(|key| (key, None));
     let changes: Vec<_> = set.chain(unset).collect();
-    settings::change(session, Kind::Topic, &args.name, &changes).await?;
-    let count = i64::try_from(changes.len()).unwrap_or(i64::MAX);
-    let count = counted(count, "config");
-    session
-        .out
-        .notice(format!("topic '{}': {count} changed", args.name));
+    if !changes.is_empty() {
+        settings::change(session, Kind::Topic, &args.name, &changes).await?;
+        let count = i64::try_from(changes.len()).unwrap_or(i64::MAX);
+        let count = counted(count, "config");
+        session
+            .out
+            .notice(format!("topic '{}': {count} changed", args.name));
+    }
+    if let Some(count) = args.replicas {
+        replication_factor::change(session, &args.name, count.into()).await?;
+    }
     Ok(())
 }
 

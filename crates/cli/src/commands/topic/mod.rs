@@ -34,7 +34,7 @@ enum Action {
     List(list::ListArgs),
     /// Show the partitions, offsets and configs of topics
     Describe(describe::DescribeArgs),
-    /// Alter the configs of a topic
+    /// Alter the configs or the replication factor of a topic
     Alter(alter::AlterArgs),
     /// Delete topics and their records
     #[command(visible_alias = "rm")]
