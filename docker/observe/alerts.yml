@@ -46,11 +46,11 @@ groups:
         annotations:
           summary: "the p99 latency of journal writes on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
       - alert: NodeBusy
-        expr: kafka_network_socketserver_networkprocessoravgidle_percent{job="thalweg"} < 0.1
+        expr: thalweg_shard_utilization_ratio{job="thalweg"} > 0.7
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "the request thread of {{ $labels.instance }} is over 90 % busy"
+          summary: "the shard thread of {{ $labels.instance }} is over 70 % busy"
       - alert: DescriptorsRunOut
         expr: process_open_fds{job="thalweg"} > 0.9 * process_max_fds{job="thalweg"}
         for: 5m

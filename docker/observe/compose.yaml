@@ -32,5 +32,6 @@ services:
       - ./grafana/source.yml:/etc/grafana/provisioning/datasources/source.yml:ro
       - ./grafana/dashboards.yml:/etc/grafana/provisioning/dashboards/dashboards.yml:ro
       - ./grafana/thalweg.json:/etc/grafana/provisioning/dashboards/thalweg.json:ro
+      - ./grafana/jobs-and-links.json:/etc/grafana/provisioning/dashboards/jobs-and-links.json:ro
 volumes:
   data:

@@ -319,7 +319,11 @@ fn metrics_of_our_own_dashboard_and_alerts_are_exported() {
         let refused = client.produce("nothing", 0, batch(&[vec![1]], None));
         assert_eq!(refused.unwrap().0, 3);
         let page = MetricsPage::scrape(broker);
-        for file in ["alerts.yml", "grafana/thalweg.json"] {
+        for file in [
+            "alerts.yml",
+            "grafana/thalweg.json",
+            "grafana/jobs-and-links.json",
+        ] {
             let text = read(&format!("docker/observe/{file}"));
             let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
             let ours = |word: &&str| {
