@@ -36,6 +36,10 @@ pub trait Host {
         true
     }
 
+    /// Tells the readers of the source's other topics that those get no further changes.
+    #[doc(hidden)]
+    async fn retire_all_but(&self, _topics: Vec<String>) {}
+
     /// Whether the compaction that [`Self::keep`] has set up may have removed records of a topic.
     #[doc(hidden)]
     async fn has_compacted(&self, _topic: &str) -> Result<bool> {

@@ -17,12 +17,14 @@ fn share(limit: u64, divisor: u64, megabytes_max: u64) -> String {
     format!("{}MB", ((limit >> 20) / divisor).clamp(32, megabytes_max))
 }
 
-/// Warns if one job alone may use more than the container has.
-pub(crate) fn check_budget(bytes: usize) {
-    if bytes as u64 >= limit() {
+/// Warns if these jobs, with a budget of `bytes` each, may use more than the container has.
+pub(crate) fn check_budget(bytes: usize, jobs: usize) {
+    if (bytes as u64).saturating_mul(jobs as u64) >= limit() {
         tracing::warn!(
-            "--memory is not below the container's limit of {} MB, so a job can get the process killed",
-            limit() >> 20
+            "--memory applies to each job, and with {jobs} of them it is not below the container's limit of {} MB, \
+             so large state can get the process killed; set it to {}, or add workers",
+            limit() >> 20,
+            share(limit(), 2 * jobs as u64, 512)
         );
     }
 }

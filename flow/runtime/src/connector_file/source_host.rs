@@ -78,6 +78,12 @@ impl Host for SourceHost<'_> {
         self.outputs.describe(topic, table).await
     }
 
+    async fn retire_all_but(&self, topics: Vec<String>) {
+        self.outputs
+            .retire_all_but(&topics.into_iter().collect())
+            .await;
+    }
+
     async fn keep(&self, topic: &str, records: Needed) -> Result<()> {
         self.captured.keep(topic, records).await
     }

@@ -599,10 +599,12 @@ impl<'a> Pipeline<'a> {
         self.publish(control, is_committed);
         let is_settled =
             facts.cut == Cut::Whole && !facts.is_output_partial && self.engine.is_settled();
+        let was_complete = self.boundaries.incomplete.is_none();
         self.boundaries
             .on_commit(facts.ending(), self.inputs.incomplete(), is_settled);
         self.publish(control, false);
-        if facts.ending() == Ending::Split {
+        if facts.ending() == Ending::Split || (was_complete && self.boundaries.incomplete.is_some())
+        {
             self.runtime.block_on(control.announce_incomplete());
         }
 

@@ -89,6 +89,12 @@ pub trait Consumer {
         self.take(batch).await
     }
 
+    /// Learns that a table was created, or that it was dropped or renamed.
+    #[doc(hidden)]
+    async fn on_table(&self, _table: &Names, _exists: bool) -> Result<()> {
+        Ok(())
+    }
+
     /// Waits until it wants no further batch and will acknowledge none.
     async fn closed(&self) {
         std::future::pending().await

@@ -359,6 +359,10 @@ impl Reader<'_> {
         let is_due = has_ended || !events.notices.is_empty() || Instant::now() >= self.due;
         for (table, notice) in events.notices {
             self.check_chunk(&table, &notice);
+            if matches!(notice, Notice::Appeared | Notice::Dropped) {
+                let exists = matches!(notice, Notice::Appeared);
+                self.consumer.on_table(&table, exists).await?;
+            }
             batch
                 .emptied
                 .extend(self.progress.on_notice(&table, notice)?);

@@ -8,11 +8,19 @@ use flow_state::Result;
 use thalweg_client::OffsetAt;
 
 use super::current_rows::CurrentRows;
+use super::decoder::{Decoded, Entry};
 use super::partition::Partition;
 use super::rounds::Rounds;
 use super::scan::Bound;
 use super::source::{KafkaSource, Opening};
 use crate::reconcile::may_be_compacted;
+
+/// Whether one of our database sources has read this row in a snapshot. Its envelope then ends like
+/// `"op":"r","ts_ms":1700000000000}`.
+fn is_of_snapshot((record, _): &Entry<'_>) -> bool {
+    let mut members = record.value.unwrap_or_default().rsplit(|it| *it == b',');
+    members.nth(1) == Some(br#""op":"r""#)
+}
 
 impl KafkaSource {
     /// Notes where the backfill of a new source ends, and starts the search for the current rows.
@@ -48,7 +56,7 @@ impl KafkaSource {
 
         let is_wanted = match table.lacks_key() {
             true => self.any(|it| it.notes.goes_by_record_keys),
-            false => opening.wants_current_rows && self.any(|it| it.notes.backfill_until.is_some()),
+            false => self.wants_current_rows && self.any(|it| it.notes.backfill_until.is_some()),
         };
         if is_wanted && topic.is_some() {
             let extents = self
@@ -70,6 +78,50 @@ impl KafkaSource {
             ));
         }
         Ok(())
+    }
+
+    /// Whether the job needs only the last record of each key.
+    pub(super) fn goes_by_key(&self) -> bool {
+        self.wants_current_rows
+            && !self.table.lacks_key()
+            && self.table.scan.topics.single().is_some()
+    }
+
+    /// Leaves out the unread records that later ones supersede, as a compaction would. A bad record
+    /// then stops the job only while it is the last one of its key.
+    pub(super) fn search_corrections(&mut self) {
+        let mut extents = Vec::new();
+        for index in 0..self.partitions.len() {
+            let hold = self.hold(&self.partitions[index].split);
+            let own = &mut self.partitions[index];
+            let start = own.split.position.offset;
+            let end = own
+                .end_offset
+                .max(own.notes.backfill_until)
+                .unwrap_or(start);
+            let end = end.min(hold).min(own.split.stop_offset);
+            own.searched_until = end;
+            own.notes.compacted_until = own.notes.compacted_until.max(Some(end));
+            own.update_notes();
+            extents.push((own.split.partition.clone(), start..end));
+        }
+        self.current_rows = Some(CurrentRows::search(Rc::clone(&self.table), &extents));
+    }
+
+    /// Notes whether these records, if one of our database sources wrote them, leave the results
+    /// incomplete.
+    pub(super) fn note_captured(&mut self, index: usize, entries: &[Entry<'_>], decoded: &Decoded) {
+        let own = &mut self.partitions[index];
+        if own.notes.last_commit.is_none() || self.holds_at.is_some() {
+            return;
+        }
+        // MySQL's snapshot has many commits, and the source's own notice ends with the last one.
+        if entries.iter().any(is_of_snapshot) {
+            own.first_end = own.end_offset;
+        }
+        if self.wants_current_rows && own.notes.backfill_until.is_none() {
+            self.used_columns.note(entries, decoded);
+        }
     }
 
     pub(super) fn any(&self, test: impl Fn(&Partition) -> bool) -> bool {
@@ -111,6 +163,8 @@ impl KafkaSource {
             Some("still reading the existing rows of")
         } else if self.may_have_outdated_rows() {
             Some("reading the compacted or reordered history of")
+        } else if self.used_columns.is_any_missing {
+            Some("using a column that was renamed or dropped in")
         } else {
             self.any(|it| it.is_before(it.first_end.unwrap_or(i64::MAX)))
                 .then_some("catching up with")

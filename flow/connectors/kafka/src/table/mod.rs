@@ -22,6 +22,7 @@ mod second_reading;
 mod sink;
 mod source;
 mod truncation;
+mod used_columns;
 mod writer;
 
 use std::sync::Arc;

@@ -49,8 +49,10 @@ pub(super) struct Partition {
     /// The offset at which the next read starts, if the last one has ended within its batches.
     resumes_at: Option<i64>,
     pub(super) end_offset: Option<i64>,
-    /// The end offset of this run's first response.
+    /// The end offset of this run's first response, or that at the latest row of a snapshot.
     pub(super) first_end: Option<i64>,
+    /// The offset up to which this run has looked for the corrections of bad records.
+    pub(super) searched_until: i64,
     pub(super) notes: CutNotes,
     /// The offset, the leader epoch and the notes of the last checkpoint.
     pub(super) checkpointed: Option<(i64, Option<i32>, Option<Standing>, CutNotes)>,
@@ -65,6 +67,7 @@ impl Partition {
             resumes_at: None,
             end_offset: None,
             first_end: None,
+            searched_until: 0,
             notes: CutNotes::default(),
             checkpointed: None,
         }

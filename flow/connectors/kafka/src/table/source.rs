@@ -36,6 +36,7 @@ use super::rounds::Rounds;
 use super::scan::Bound;
 use super::second_reading::SecondReading;
 use super::truncation::Truncations;
+use super::used_columns::UsedColumns;
 use super::writer::flush;
 use crate::client::{Position, TopicWriter};
 
@@ -70,7 +71,6 @@ struct GroupCommit {
 /// What a source decides at its first refresh, when the job has said how it reads.
 pub(super) struct Opening {
     pub(super) is_new: bool,
-    pub(super) wants_current_rows: bool,
 }
 
 /// The source of a `kafka` or `upsert-kafka` table.
@@ -98,6 +98,11 @@ pub(crate) struct KafkaSource {
     truncations: Truncations,
     pub(super) repairs: Option<Repairs>,
     pub(super) opening: Option<Opening>,
+    /// Whether the job's results depend only on the table's current rows.
+    pub(super) wants_current_rows: bool,
+    /// Whether the last read has ended before a bad record that a later one may correct.
+    is_search_due: bool,
+    pub(super) used_columns: UsedColumns,
     pub(super) current_rows: Option<CurrentRows>,
     /// Whether the records are committed change events, as those of our database sources are.
     pub(super) may_have_stamps: bool,
@@ -194,10 +199,10 @@ impl KafkaSource {
         Ok(Self {
             table: Rc::clone(&table),
             partitions,
-            opening: Some(Opening {
-                is_new,
-                wants_current_rows: false,
-            }),
+            opening: Some(Opening { is_new }),
+            wants_current_rows: false,
+            is_search_due: false,
+            used_columns: UsedColumns::new(source),
             current_rows: None,
             may_have_stamps: change_events.is_some() && scan.read_committed,
             rounds: None,
@@ -261,7 +266,14 @@ impl KafkaSource {
         if let Some(opening) = self.opening.take() {
             self.begin_backfill(&opening)?;
         }
-        if self.current_rows.is_some() && !self.any(|it| it.notes.backfill_until.is_some()) {
+        if self.current_rows.is_some()
+            && !self.any(|it| {
+                it.notes
+                    .backfill_until
+                    .or(it.notes.compacted_until)
+                    .is_some()
+            })
+        {
             self.current_rows = None;
         }
         if let Some(rounds) = &mut self.rounds {
@@ -325,6 +337,9 @@ impl KafkaSource {
         let own = &mut self.partitions[index];
         own.notes.goes_by_record_keys &= own.is_before(current_until);
         own.update_notes();
+        if std::mem::take(&mut self.is_search_due) {
+            self.search_corrections();
+        }
         Ok(())
     }
 
@@ -420,11 +435,23 @@ impl KafkaSource {
             if !is_recall {
                 self.check_old_rows(index, &entries, &decoded.rows, &decoded.offsets)?;
             }
-            if let Some(events) = &mut self.change_events {
+            let goes_by_key = self.goes_by_key();
+            if self.change_events.is_some() {
                 let end = self.current_rows.as_ref().map_or(0, |it| it.end(index));
                 self.decoders[0].retry_updates(&partition, &entries, &mut decoded, |it| {
-                    it.offset.value() < end
+                    goes_by_key || it.offset.value() < end
                 })?;
+            }
+            if let Some((offset, _)) = decoded.rejected.first()
+                && goes_by_key
+                && self.dead_letter_writer.is_none()
+                && *offset >= self.partitions[index].searched_until
+            {
+                self.is_search_due = true;
+                return Ok(Some(entries[0].0.offset.value()));
+            }
+            self.note_captured(index, &entries, &decoded);
+            if let Some(events) = &mut self.change_events {
                 events.complete(&partition, &entries, &mut decoded)?;
             }
             if let Some(current) = &self.current_rows {
@@ -532,7 +559,13 @@ impl KafkaSource {
     }
 
     fn reject(&mut self, partition: &TopicPartition, record: &Record, cause: &str) -> Result<()> {
+        let is_captured_row = self.goes_by_key() && self.change_events.is_some();
         let Some(writer) = &mut self.dead_letter_writer else {
+            if is_captured_row && record.key.is_some() {
+                let offset = record.offset.unwrap_or_default();
+                let remedy = "Correct or delete that row in its database, and the job goes on at its next attempt";
+                return Err(format!("{partition} offset {offset}: {cause}. {remedy}").into());
+            }
             return Err(describe_bad_record(partition, record, cause).into());
         };
         if self.holds_at.is_some() {
@@ -649,6 +682,7 @@ impl Source for KafkaSource {
             }
             let own = &mut self.partitions[index];
             let current_until = self.current_rows.as_ref().map_or(0, |it| it.end(index));
+            let current_until = current_until.min(own.notes.backfill_until.unwrap_or(0));
             if own.is_before_holes()
                 && repairs.on_hole(
                     &own.split.partition,
@@ -671,9 +705,7 @@ impl Source for KafkaSource {
     }
 
     fn start_from_current_rows(&mut self) {
-        if let Some(opening) = &mut self.opening {
-            opening.wants_current_rows = true;
-        }
+        self.wants_current_rows = true;
     }
 
     fn cut(&self) -> Cut {

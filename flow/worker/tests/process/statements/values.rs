@@ -115,7 +115,7 @@ fn captured_values_keep_their_meaning_in_queries_and_views() {
 }
 
 #[test]
-fn a_value_that_no_longer_exists_stops_neither_a_query_nor_a_new_view() {
+fn a_value_that_no_longer_exists_stops_neither_a_query_nor_a_view() {
     let cluster = Cluster::start("");
     let server = Postgres::start(
         "CREATE TABLE t (id int PRIMARY KEY, n numeric(6, 2));
@@ -139,6 +139,17 @@ fn a_value_that_no_longer_exists_stops_neither_a_query_nor_a_new_view() {
         .psql(&format!("CREATE MATERIALIZED VIEW total AS {total}"))
         .succeeds();
     cluster.becomes("SELECT * FROM total", "3.75|2\n");
+
+    theirs.sql("UPDATE t SET n = 'NaN'; UPDATE t SET n = id");
+    cluster.becomes("SELECT * FROM total", "4.00|2\n");
+    theirs.sql("UPDATE t SET n = 'NaN' WHERE id = 1; INSERT INTO t VALUES (4, 'NaN')");
+    cluster.becomes_with_notice(
+        "SELECT * FROM total",
+        "4.00|2\n",
+        "Correct or delete that row",
+    );
+    theirs.sql("UPDATE t SET n = 1.25 WHERE id = 1; DELETE FROM t WHERE id = 4");
+    cluster.becomes("SELECT * FROM total", "4.25|2\n");
 
     theirs.sql("ALTER TABLE t ALTER n TYPE int");
     cluster.becomes(&total, "4|2\n");

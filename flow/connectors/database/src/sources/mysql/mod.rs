@@ -129,11 +129,14 @@ impl MySql {
             )
         });
         publisher.create_topics(&Vec::from_iter(keys)).await?;
+        let mut present = std::collections::BTreeSet::new();
         for (names, table) in definitions {
             if let Some(table) = table {
                 publisher.describe(&names, table, tables.len() == 1).await?;
+                present.insert(names);
             }
         }
+        publisher.set_present(present.iter()).await?;
         match positions.is_empty() && extent == Extent::Everything {
             true => publisher.restore(&tables).await?,
             false => publisher.adopt(&tables_with_rows(positions)?)?,
@@ -141,6 +144,7 @@ impl MySql {
 
         let topic = Topic {
             connector: &context.name,
+            present: present.into(),
             staged: None.into(),
             has_several_tables: tables.len() > 1 && !self.topic_per_table,
             publisher,

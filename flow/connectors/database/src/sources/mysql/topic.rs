@@ -1,6 +1,7 @@
 //! Connects the reader of chunks and changes to the topics of a `mysql-source`.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -17,6 +18,8 @@ pub(super) struct Topic<'a> {
     pub(super) connector: &'a str,
     pub(super) has_several_tables: bool,
     pub(super) publisher: Publisher<'a>,
+    /// The captured tables that exist.
+    pub(super) present: Cell<BTreeSet<Names>>,
     /// The definition that the staged rows have.
     pub(super) staged: Cell<Option<Arc<CapturedTable>>>,
 }
@@ -41,6 +44,14 @@ impl Consumer for Topic<'_> {
             is_in_snapshot: true,
         };
         self.take_at(batch, stage).await
+    }
+
+    async fn on_table(&self, table: &Names, exists: bool) -> Result<()> {
+        let mut present = self.present.take();
+        present.remove(table);
+        present.extend(exists.then(|| table.clone()));
+        self.present.set(present.clone());
+        self.publisher.set_present(present.iter()).await
     }
 
     async fn take_at(&self, batch: Batch, stage: Stage) -> Result<()> {

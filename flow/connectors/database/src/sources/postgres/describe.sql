@@ -63,7 +63,9 @@ SELECT json_build_object(
                         SELECT '(' || string_agg('''' || replace(enumlabel, '''', '''''') || '''', ',' ORDER BY enumsortorder) || ')'
                         FROM pg_enum WHERE enumtypid = type), '')
                     WHEN typname = 'bpchar' AND modifier > 4 THEN 'char(' || modifier - 4 || ')'
-                    WHEN typname IN ('bpchar', 'citext', 'interval', 'jsonb') THEN typname::text
+                    WHEN typname IN ('bpchar', 'citext', 'interval') THEN typname::text
+                    -- An array of a domain arrives as one text.
+                    WHEN typname = 'jsonb' AND base.type < 16384 THEN 'jsonb'
                     WHEN typcategory NOT IN ('B', 'D', 'N', 'S', 'V', 'Z') AND typname NOT IN ('bytea', 'uuid', 'json')
                         OR typname IN ('money', 'timetz') THEN 'opaque' END
                 FROM chain JOIN pg_type ON oid = type ORDER BY depth DESC LIMIT 1),

@@ -499,7 +499,7 @@ impl<'a> Monitor<'a> {
     pub(super) async fn describe(&self) -> Result<()> {
         let present = self.tables.values().filter(|it| it.left_at.is_none());
         let is_only_table = present.clone().count() == 1;
-        for Tracked { table, unread, .. } in present {
+        for Tracked { table, unread, .. } in present.clone() {
             if unread.is_none() || !self.publication.names.contains(&table.names) {
                 self.session
                     .publisher
@@ -507,7 +507,8 @@ impl<'a> Monitor<'a> {
                     .await?;
             }
         }
-        Ok(())
+        let names = present.map(|it| &it.table.names);
+        self.session.publisher.set_present(names).await
     }
 
     fn compare(

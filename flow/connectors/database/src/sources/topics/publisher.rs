@@ -302,6 +302,18 @@ impl<'a> Publisher<'a> {
         Ok(())
     }
 
+    /// Names the tables that exist, so that the readers of a dropped or renamed one get a notice.
+    pub(crate) async fn set_present(&self, tables: impl Iterator<Item = &Names>) -> Result<()> {
+        if let Some(host) = self.host {
+            let mut topics = Vec::new();
+            for table in tables {
+                topics.push(self.topic(table).await?.name.to_string());
+            }
+            host.retire_all_but(topics).await;
+        }
+        Ok(())
+    }
+
     /// Returns the names that a table's topic has after its prefix.
     fn suffix<'t>(&self, table: &'t Names) -> &'t Names {
         if self.has_topic_per_table() {

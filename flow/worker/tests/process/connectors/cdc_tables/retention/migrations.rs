@@ -35,19 +35,44 @@ fn migrate(database: Database, partitions: i32, steps: &[&str]) {
         agree(&site, "total", sum);
         agree(&site, "copied", "SELECT id, v FROM t ORDER BY 1");
     }
+    let before = site.database.sql(sum);
     site.database
         .sql("ALTER TABLE t RENAME COLUMN id TO num; INSERT INTO t VALUES (9, 90)");
+    let after = site.database.sql(sum);
+    crate::harness::wait_until("the view follows the renamed key", || {
+        let mut query = site.psql("SELECT * FROM total");
+        let has_failed = query.exit_code() != Some(0);
+        let read = query.stdout() + &query.stderr();
+        let is_right = [before.trim(), after.trim()].contains(&read.trim());
+        assert!(is_right || has_failed || read.contains("NOTICE"), "{read}");
+        read.trim() == after.trim()
+    });
     agree(&site, "total", sum);
     agree(&site, "later", sum);
     crate::harness::wait_until("the view of the former column has a notice", || {
         site.sql("SELECT * FROM copied").contains("is outdated")
     });
 
+    site.database.sql("ALTER TABLE t RENAME TO u");
+    crate::harness::wait_until("the view of the missing table has a notice", || {
+        site.sql("SELECT * FROM later")
+            .contains("has other tables now")
+    });
+    site.database
+        .sql("ALTER TABLE u RENAME TO t; DELETE FROM t WHERE num = 9");
+    agree(&site, "later", sum);
+
     site.flow("pause shop").succeeds();
     assert!(
         site.sql("SELECT * FROM total")
             .contains("job 'shop' is paused")
     );
+    site.flow("resume shop").succeeds();
+    agree(&site, "later", sum);
+    site.database.sql("DROP TABLE t");
+    crate::harness::wait_until("the view of the dropped table has a notice", || {
+        !site.sql("SELECT * FROM later").is_empty()
+    });
 }
 
 #[test]
