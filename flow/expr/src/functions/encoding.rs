@@ -16,7 +16,7 @@ use crate::text_form::utf8;
 use crate::{Expr, Result};
 
 pub(super) const FUNCTIONS: Family = &[
-    (&["MD5"], Streams, hash::<md5::Md5>),
+    (&["MD5"], Both, hash::<md5::Md5>),
     (&["SHA1"], Streams, hash::<sha1::Sha1>),
     (&["SHA224"], Streams, hash::<Sha224>),
     (&["SHA256"], Streams, hash::<Sha256>),

@@ -96,7 +96,7 @@ pub fn call(name: &str, args: Vec<Expr>) -> Result<Option<Expr>> {
         ("CARDINALITY", [T::Array(element)]) if !matches!(**element, T::Array(_)) => same(args),
         (
             "AND" | "OR" | "NOT" | "IS NULL" | "IS TRUE" | "IS FALSE" | "ITEM" | "ROW" | "NEGATE"
-            | "ABS" | "PI",
+            | "ABS" | "PI" | "MD5",
             _,
         ) => same(args),
 

@@ -1,9 +1,9 @@
-//! Keeps filters above a chain of `CASE` columns. A filter that moves below a column gets a copy of
-//! its expression wherever it names it, and so would grow exponentially. DataFusion moves no filter
-//! below a volatile function, so each such column gets one that does nothing.
+//! Keeps filters and sorts above a chain of `CASE` columns. One that moves below a column gets a copy
+//! of its expression wherever it names it, and so would grow exponentially. DataFusion copies no
+//! volatile function, so those columns and the sort keys get one that does nothing.
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
+use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
@@ -14,7 +14,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 
 /// How much the `CASE` columns without a fence may enlarge a filter.
-const GROWTH_MAX: usize = 16;
+const GROWTH_MAX: usize = 100;
 
 /// The function that returns its argument.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -38,6 +38,14 @@ impl ScalarUDFImpl for Fence {
     }
 }
 
+/// Returns how often an expression with a `CASE` names columns, and 1 for any other.
+fn growth_by(expr: &Expr) -> usize {
+    match expr.exists(|it| Ok(matches!(it, Expr::Case(_)))) {
+        Ok(true) => expr.column_refs_counts().values().sum(),
+        _ => 1,
+    }
+}
+
 /// The rule that adds the fences.
 #[derive(Debug)]
 pub(super) struct Fences;
@@ -48,28 +56,36 @@ impl AnalyzerRule for Fences {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let (fence, mut growth) = (
-            ScalarUDF::new_from_impl(Fence(Signature::any(1, Volatility::Volatile))),
-            1_usize,
-        );
+        let mut growth = 1_usize;
+        plan.apply_with_subqueries(|node| {
+            if let LogicalPlan::Projection(it) = node {
+                growth = growth.saturating_mul(it.expr.iter().map(growth_by).fold(1, usize::max));
+            }
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        if growth <= GROWTH_MAX {
+            return Ok(plan);
+        }
+
+        let fence = ScalarUDF::new_from_impl(Fence(Signature::any(1, Volatility::Volatile)));
         let rewrite = |mut plan: LogicalPlan| {
-            // The columns of one projection do not multiply each other.
-            let (names, below) = (NamePreserver::new(&plan), growth);
-            if let LogicalPlan::Projection(projection) = &mut plan {
-                for expr in &mut projection.expr {
-                    if !expr.exists(|it| Ok(matches!(it, Expr::Case(_))))? {
-                        continue;
-                    }
-                    let references: usize = expr.column_refs_counts().values().sum();
-                    match below * references {
-                        own @ ..=GROWTH_MAX => growth = growth.max(own),
-                        _ => {
-                            *expr = names
-                                .save(expr)
-                                .restore(fence.call(vec![std::mem::take(expr).unalias()]))
-                        }
-                    }
-                }
+            let names = NamePreserver::new(&plan);
+            let wrap = |it: &mut Expr| {
+                *it = names
+                    .save(it)
+                    .restore(fence.call(vec![std::mem::take(it).unalias()]))
+            };
+            match &mut plan {
+                LogicalPlan::Projection(it) => it
+                    .expr
+                    .iter_mut()
+                    .filter(|it| growth_by(it) > 1)
+                    .for_each(wrap),
+                LogicalPlan::Sort(it) => it
+                    .expr
+                    .iter_mut()
+                    .for_each(|key| key.expr = fence.call(vec![std::mem::take(&mut key.expr)])),
+                _ => {}
             }
             Ok(Transformed::yes(plan))
         };

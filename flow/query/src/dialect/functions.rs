@@ -14,7 +14,7 @@ use crate::error::code;
 use crate::{Error, Result};
 
 /// The functions that are replaced by others before they are looked up.
-const REPLACED_SCALARS: &str = "ceiling date mod substring to_hex unnest";
+const REPLACED_SCALARS: &str = "ceiling date localtimestamp mod substring to_hex unnest";
 const REPLACED_AGGREGATES: &str = "avg every mean percentile_cont quantile_cont stddev sum var var_population var_sample variance covar";
 const TYPOS_MAX: usize = 2;
 

@@ -700,6 +700,7 @@ fn translate_function(function: &mut Function) -> Option<Expr> {
         ("every", _) => function.name = name_of("bool_and"),
         ("ntile", _) => return Some(cast(Expr::Function(original), "int")),
         ("ceiling", [value]) => return Some(call("ceil", [take(value)])),
+        ("localtimestamp", []) => return Some(cast(call("now", []), "timestamp")),
         ("date", [value]) => return Some(cast(take(value), "date")),
         ("mod", [left, right]) => {
             let (left, right) = (Box::new(take(left)), Box::new(take(right)));

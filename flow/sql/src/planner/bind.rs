@@ -40,6 +40,8 @@ pub(super) struct Scope {
     pub(super) keys: Vec<Expr>,
     /// Aggregate calls and window bounds, by position and name.
     pub(super) computed: BTreeMap<(Position, String), Expr>,
+    /// The values of the subqueries that were [joined ahead](Planner::join_ahead), by position.
+    pub(super) subqueries: BTreeMap<Position, Expr>,
     /// The enclosing query, while `WHERE` is resolved.
     pub(super) outer: Option<Box<Scope>>,
     /// The conditions of `WHERE` that read the enclosing query. Its join with the subquery applies
@@ -379,6 +381,11 @@ impl Planner<'_> {
             TermKind::Cast(to, or_null) => {
                 let value = self.resolve(scope, &args[0])?;
                 self.cast(value, to, *or_null)
+            }
+            TermKind::Query(query) | TermKind::Exists(query)
+                if let Some(value) = scope.subqueries.get(&query.position) =>
+            {
+                Ok(value.clone())
             }
             TermKind::Query(query) if args.is_empty() => {
                 return self.scalar(scope, query, *position);

@@ -30,7 +30,8 @@ pub(super) struct Operand {
     pub(super) expr: Expr,
     /// Its template and its own operands.
     form: Option<(String, Vec<Operand>)>,
-    /// Whether its type in a job may have lost digits, or the scale of each value.
+    /// Whether its type in a job may have lost digits or the scale of each value, or it is a row,
+    /// which is compared member by member.
     is_lossy: bool,
     /// Whether it rises or falls with the current time.
     pub(super) follows_clock: bool,
@@ -208,7 +209,7 @@ impl Planner<'_> {
                     || chooses_scale
                     || args.iter().any(|it| it.is_lossy)
             }
-            _ => false,
+            _ => name == "ROW",
         };
         let is_writable = is_writable
             && !scope.keys.contains(&expr)
@@ -275,15 +276,19 @@ impl Planner<'_> {
                 .or(term.constant(&DataType::IntervalMonths))
                 .is_none(),
         };
-        let has_time = exprs
+        let is_lossy = exprs
             .iter()
-            .any(|it| matches!(it.data_type, DataType::Time(_)));
+            .any(|it| matches!(it.data_type, DataType::Time(_)))
+            || term
+                .args
+                .iter()
+                .any(|it| it.function() == "ROW" && name != "ROW" && !CHOOSING.contains(&name));
         let prefers_own =
-            is_opaque || !self.cluster.is_timeless_job() || (is_own_operator && !has_time);
+            is_opaque || !self.cluster.is_timeless_job() || (is_own_operator && !is_lossy);
 
         let own = self.apply_own(scope, term, exprs);
         if prefers_own && own.is_ok() {
-            return own.map(|it| (it, name != "ROW"));
+            return own.map(|it| (it, true));
         }
         match self.apply_dialect(name, template, args) {
             Ok(mut expr) => {

@@ -119,6 +119,9 @@ impl Planner<'_> {
         if terms.is_empty() && select.group.is_none() && select.having.is_none() {
             return Ok(());
         }
+        for term in select.group.iter().flatten().chain(terms.iter().copied()) {
+            self.join_ahead(scope, term)?;
+        }
         let mut input = scope.rows(position)?;
         scope.node = None;
         let written = select.group.iter().flatten().flat_map(|key| {
@@ -258,6 +261,10 @@ impl Planner<'_> {
             .bindings
             .iter_mut()
             .for_each(|binding| binding.expr = ungrouped(&binding.expr));
+        scope
+            .subqueries
+            .values_mut()
+            .for_each(|it| *it = ungrouped(it));
         scope.keys = keys.iter().map(|(_, key)| ungrouped(key)).collect();
         scope.correlation = scope
             .correlation
@@ -356,6 +363,17 @@ impl Planner<'_> {
                 format!("{} is not supported with OVER", term.function()),
             );
         };
+        if self.cluster.is_exact()
+            && term
+                .args
+                .iter()
+                .any(|it| matches!(it.kind, TermKind::Star) && !it.args.is_empty())
+        {
+            return fail(
+                term.position,
+                "a job cannot aggregate table.*; name a column of that table",
+            );
+        }
         let mut args = self.bind_all(
             scope,
             term.args

@@ -92,6 +92,13 @@ impl Planner<'_> {
                 "OVER is not supported in a correlated subquery",
             );
         }
+        for term in partition
+            .iter()
+            .chain(order.iter().map(|it| &it.term))
+            .chain([term])
+        {
+            self.join_ahead(scope, term)?;
+        }
         if let Some(result) = self.derived_rank(scope, term, (&partition, &order))? {
             return Ok(result);
         }

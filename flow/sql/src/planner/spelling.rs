@@ -57,6 +57,7 @@ pub(super) fn operation(term: &Term) -> Option<(&str, &[Term], String)> {
 fn template(name: &str, count: usize, keyword: &str) -> String {
     let operator = match (name, count) {
         ("NEGATE", 1) => "- {0}".to_owned(),
+        ("ROW", 2..) => list(0..count),
         ("NOT", 1) => "NOT {0}".to_owned(),
         ("IS NULL" | "IS TRUE" | "IS FALSE", _) => format!("{{0}} {name}"),
         ("IN", _) => format!("{{0}} IN ({})", list(1..count)),

@@ -25,7 +25,12 @@ fn convert(expr: &mut Expr, to: &DataType) -> Result<(), String> {
 /// input.
 pub(super) fn with_named_groups(select: &Select, is_column: impl Fn(&str) -> bool) -> Select {
     let mut resolved = select.clone();
-    for key in resolved.group.iter_mut().flatten() {
+    let mut keys = Vec::from_iter(resolved.group.iter_mut().flatten());
+    while let Some(key) = keys.pop() {
+        if ["ROLLUP", "CUBE", "GROUPING SETS", "ROW"].contains(&key.function()) {
+            keys.extend(&mut key.args);
+            continue;
+        }
         let mut items = select.items.iter();
         let item = match (&key.kind, key.constant(&DataType::Int)) {
             (_, Some(number)) => usize::try_from(number - 1)
@@ -241,14 +246,16 @@ impl Planner<'_> {
         let is_whole = |it: &Expr| matches!(it.data_type, DataType::Decimal(31..=37, 0));
         let mut items = self.identity(input);
         self.cluster.result_types.clear();
+        let is_stored = self.cluster.is_exact() && self.creates_table;
         for (name, expr) in &mut items {
             if let Some(source) = SourceType::within(&expr.data_type) {
                 self.cluster.result_types.push((name.clone(), source));
                 expr.data_type = SourceType::untagged(&expr.data_type);
+            } else if expr.data_type == DataType::Null && is_stored && !self.is_unknown(expr) {
+                expr.data_type = DataType::String;
             }
         }
-        let changes =
-            !self.cluster.result_types.is_empty() || items.iter().any(|(_, it)| is_whole(it));
+        let changes = items != self.identity(input) || items.iter().any(|(_, it)| is_whole(it));
         if self.cluster.rules == Rules::Flink || !changes {
             return Ok(input);
         }

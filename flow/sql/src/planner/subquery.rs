@@ -67,7 +67,7 @@ pub(super) fn correlation_columns(correlation: &[Expr], position: Position) -> R
         .collect())
 }
 
-fn has_subquery(term: &Term) -> bool {
+pub(super) fn has_subquery(term: &Term) -> bool {
     matches!(term.kind, TermKind::Query(_) | TermKind::Exists(_))
         || term.args.iter().any(has_subquery)
 }
@@ -147,6 +147,34 @@ impl Planner<'_> {
             scope.node = Some(self.correlate(rows, test.right, kind, &conditions));
         }
         Ok(())
+    }
+
+    /// Appends the values of a term's subqueries to the scope's rows, before it is bound in a place
+    /// that cannot add columns.
+    pub(super) fn join_ahead(&mut self, scope: &mut Scope, term: &Term) -> Result {
+        match &term.kind {
+            _ if !self.cluster.is_exact() => return Ok(()),
+            TermKind::Query(query) | TermKind::Exists(query) => {
+                let value = self.resolve(scope, term)?;
+                scope.subqueries.insert(query.position, value);
+                return Ok(());
+            }
+            TermKind::Call(call)
+                if scope
+                    .computed
+                    .contains_key(&(term.position, call.name.clone())) =>
+            {
+                return Ok(());
+            }
+            TermKind::Call(call) => call
+                .filter
+                .iter()
+                .try_for_each(|it| self.join_ahead(scope, it))?,
+            _ => {}
+        }
+        term.args
+            .iter()
+            .try_for_each(|it| self.join_ahead(scope, it))
     }
 
     /// Plans an uncorrelated `NOT IN` as a join by key, and a second one with at most two rows that

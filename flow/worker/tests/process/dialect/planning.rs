@@ -26,9 +26,23 @@ const ONLY_IN_QUERIES: [(&str, &str); 2] = [
     ("union_extract union_tag", "no table has a union"),
 ];
 /// The functions of jobs that queries lack, besides those that make a query run as a job.
-const ONLY_IN_JOBS: [(&str, &str); 1] = [("and", "it is syntax")];
+const ONLY_IN_JOBS: [(&str, &str); 4] = [
+    (
+        "and array case extract in item like negate not or similar",
+        "it is syntax in queries",
+    ),
+    ("current_watermark", "it needs event time"),
+    (
+        "e json regexp",
+        "PostgreSQL lacks it, so only Flink's dialect takes it",
+    ),
+    (
+        "localtime overlaps",
+        "neither queries nor views have it, but only Flink's dialect",
+    ),
+];
 /// A view has to take each function with one of these.
-const ARGUMENTS: &str = "x|s|a|x, x|s, s|s, x|a, x|a, a||s, s, s|x, x, x|a, x, x|x, a|a, s|s, s, x|'day', made|made, 'YYYY'|m|m, 'k'|'k', x|a, x, x, x|x > 1|x, 0.5|x, x, 0.5|x, 'Int64'|x, 'k', 'v'|made|'1 day', made|s PLACING s FROM x|s IN s";
+const ARGUMENTS: &str = "x|s|a|x, x|s, s|s, x|a, x|a, a||s, s, s|x, x, x|a, x, x|x, a|a, s|s, s, x|'day', made|made, 'YYYY'|m|m, 'k'|'k', x|a, x, x, x|x > 1|x, 2|x, 0.5|x, x, 0.5|x, 'Int64'|x, 'k', 'v'|made|'1 day', made|s PLACING s FROM x|s IN s";
 
 /// `t` is a topic of events, and any other name is a captured table.
 struct Cluster;

@@ -72,7 +72,7 @@ class Suite:
     def captured(self, sql: str) -> str:
         """Returns the statement on one line, with the captured tables under their own names."""
         sql = re.sub(r"(?m)(^|\s)-- .*", "", sql).replace("\n", " ").strip()
-        used = [it for it in self.tables if re.search(rf"(?i)\b{it}\b", sql)]
+        used = [it for it in self.tables if re.search(rf"(?i)\b{it}\b", sql) and not re.search(rf"(?i)\b{it} AS \(", sql)]
         names = ", ".join(f'{it} AS (SELECT * FROM typed."{self.name}.{self.name}.{it}")' for it in used)
         start = re.match(r"(?i)with\s+(recursive\s)?", sql)
         return sql if not used else f"{start[0]}{names}, {sql[start.end():]}" if start else f"WITH {names} {sql}"

@@ -10,8 +10,8 @@ INSERT INTO orders VALUES
   (3, 'Bob', 0.125, 0, 0.25, 2.5, true, now() - interval '2 days', now() - interval '1 hour', current_date + 5, '{"via": "app", "n": 3}', '{}', 'medium'),
   (4, 'Bob', 7, 5, 3.00, 1e3, NULL, '2024-03-02 23:30', '2024-04-15', '2024-03-02', '[]', '{z,NULL}', 'low'),
   (5, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
-CREATE TABLE people (name text PRIMARY KEY, city text, codes char(3)[], levels urgency[], mails citext[]);
-INSERT INTO people VALUES ('ann', 'Oslo', '{a,bc}', '{high,low}', '{A@x,a@X}'), ('Bob', 'São Paulo', '{a}', '{low,medium}', '{b@x}'), ('cy', NULL, NULL, NULL, NULL);
+CREATE TABLE people (name text PRIMARY KEY, city text, codes char(3)[], waits interval[], mail citext);
+INSERT INTO people VALUES ('ann', 'Oslo', '{a,bc}', '{1 day,24 hours}', 'A@x'), ('Bob', 'São Paulo', '{a}', '{9 hours,100 hours}', 'a@X'), ('cy', NULL, NULL, NULL, NULL);
 
 -- queries
 SELECT id, price * quantity AS a, price - fee AS b, round(price / 3, 4) AS c, quantity ^ 2 AS d, quantity & 3 AS e, quantity >> 1 AS f, sqrt(fee) AS g, trunc(price, 1) AS h FROM orders WHERE quantity>-2;
@@ -20,17 +20,19 @@ SELECT count(*), count(DISTINCT doc -> 'n') AS a, count(DISTINCT weight) AS b, b
 SELECT a.id, b.id AS other FROM orders a JOIN orders b ON a.doc = b.doc;
 SELECT id, made AT TIME ZONE 'Europe/Paris' AS a, sent - made AS b, due + 30 AS c, to_char(made, 'YYYY-MM Dy') AS d, date_trunc('week', due) AS e, extract(epoch FROM sent - made) / 60 AS f FROM orders;
 SELECT id, date_bin('15 minutes', made, TIMESTAMPTZ '2001-01-01') AS a, made + quantity * interval '1 day 2 hours' AS b, made::time > '10:00:05' AS c, made > '2024-03-01T12:00:00+03' AS d, coalesce(due, '2000-01-01') AS e FROM orders;
-SELECT name, md5(name) AS a, initcap(name) AS b, city ~* '^s' AS c, regexp_replace(city, '[aeo]', '*', 'g') AS d, lpad(name, 5, '.') AS e, split_part(city, ' ', -1) AS f, substring(city FOR 2) AS g, trim(name, 'a') AS h, format('%s/%L', name, city) AS i, name SIMILAR TO '(a|c)%' AS j FROM people;
+SELECT name, md5(name) AS a, initcap(name) AS b, city ~* '^s' AS c, regexp_replace(city, '[aeo]', '*', 'g') AS d, lpad(name, 5, '.') AS e, split_part(city, ' ', -1) AS f, substring(city FOR 2) AS g, trim(name, 'a') AS h, format('%s/%s', name, city) AS i, name SIMILAR TO '(a|c)%' AS j FROM people;
 SELECT id, '$' || coalesce(fee, 0) AS a, (fee / 3)::text AS b, concat(paid, made, weight) AS c, 'n' || quantity + 1 AS d, CASE WHEN quantity <> 0 THEN 10 / quantity ELSE 0.5 END::text AS e FROM orders;
 SELECT id, 'y' = ANY (tags) AS a, array_length(tags, 1) AS b, tags[1:1] AS c, tags @> '{y}' AS d, array_to_string(tags, '+') AS e, id = ANY ('{1,3}'::int[]) AS f FROM orders;
 SELECT tag, count(*) FROM (SELECT unnest(tags) AS tag FROM orders) t GROUP BY tag;
-SELECT name, codes[1] = 'a' AS a, 'bc' = ANY (codes) AS b, levels[1] < levels[2] AS c, mails[1] = mails[2] AS d, 'low' = ANY (levels) AS e FROM people;
-SELECT max(l), (SELECT count(DISTINCT m) FROM (SELECT unnest(mails) AS m FROM people) y) AS n FROM (SELECT unnest(levels) AS l FROM people) x;
+SELECT name, codes[1] = 'a' AS a, 'bc' = ANY (codes) AS b, waits[1] < waits[2] AS c, waits[1] = waits[2] AS d FROM people;
+SELECT max(w), count(DISTINCT w) FROM (SELECT unnest(waits) AS w FROM people) x;
+SELECT max(l), (SELECT count(DISTINCT m) FROM (SELECT unnest(array_agg(mail)) AS m FROM people) y) AS n FROM (SELECT unnest(array_agg(level)) AS l FROM orders) x;
 SELECT DISTINCT ON (who) WHO, id, price FROM orders ORDER BY who, made DESC, id;
 SELECT DISTINCT upper(o.who) FROM orders o ORDER BY upper(o.who) OFFSET 1;
-SELECT who, string_agg(id::text, ',' ORDER BY made DESC, id) AS a, array_agg(quantity ORDER BY level, id) FILTER (WHERE id > 1) AS b, string_agg(DISTINCT doc ->> 'via', '|' ORDER BY doc ->> 'via') AS c, bool_and(paid), bit_or(quantity) FROM orders GROUP BY who;
+SELECT who, string_agg(id::text, ',' ORDER BY made DESC, id) AS a, array_agg(quantity ORDER BY level, id) FILTER (WHERE id > 1) AS b FROM orders GROUP BY who;
+SELECT who, string_agg(DISTINCT doc ->> 'via', '|' ORDER BY doc ->> 'via') AS c, bool_and(paid), bit_or(quantity) FROM orders GROUP BY who;
 SELECT stddev(quantity) AS a, var_pop(fee) AS b, stddev_pop(weight) AS c, corr(quantity, weight), percentile_cont(0.25) WITHIN GROUP (ORDER BY fee DESC), avg(sent - made), sum(made - sent), max(sent - made) FROM orders;
-SELECT to_char(made, 'YYYY-MM') AS month, round(avg(fee), 1)::text AS a FROM orders GROUP BY ROLLUP (to_char(made, 'YYYY-MM'));
+SELECT to_char(made, 'YYYY-MM') AS month, round(avg(fee), 1)::text AS a FROM orders GROUP BY ROLLUP (month);
 SELECT id, first_value(fee) OVER w AS a, last_value(fee) OVER w AS b, nth_value(id, 2) OVER w AS c, string_agg(who, '') OVER w AS d, stddev(id) OVER w AS e FROM orders WINDOW w AS (PARTITION BY who ORDER BY id DESC);
 SELECT id, ntile(3) OVER (ORDER BY id) AS a, ntile(9) OVER (ORDER BY id) AS b, percent_rank() OVER (ORDER BY who) AS c, cume_dist() OVER (ORDER BY who) AS d FROM orders;
 SELECT id, sum(quantity) OVER (ORDER BY made RANGE interval '2 days' PRECEDING) AS a, count(*) OVER (PARTITION BY who ORDER BY quantity DESC RANGE BETWEEN 1 FOLLOWING AND 3 FOLLOWING) AS b FROM orders;
@@ -40,6 +42,8 @@ SELECT count(*) FILTER (WHERE now() - made < interval '3 days') AS a, sum(CASE W
 SELECT day::date, count(id) FROM generate_series(TIMESTAMP '2024-03-01', '2024-03-04', interval '1 day') AS day LEFT JOIN orders ON made::date = day::date GROUP BY 1;
 SELECT name, latest.id FROM people LEFT JOIN LATERAL (SELECT id FROM orders WHERE who = name ORDER BY made DESC, id LIMIT 1) latest ON true;
 SELECT id, (SELECT city FROM people WHERE name = who) AS a, (SELECT p.fee FROM orders p WHERE p.who = o.who ORDER BY p.id LIMIT 1 OFFSET 1) AS b FROM orders o;
+SELECT who IN (SELECT name FROM people WHERE city > 'P') AS far, NULL AS a, count(*) FILTER (WHERE fee > (SELECT avg(fee) FROM orders)) FROM orders GROUP BY 1;
+SELECT id, name, (quantity, fee) < (2, 2) AS a FROM orders LEFT JOIN people ON who = name AND id > (SELECT min(id) FROM orders) JOIN (VALUES (1), (2), (3)) v ON id = column1;
 -- refused: in the query that reads the view
 SELECT id, current_date - due FROM orders WHERE id = 5;
 -- refused: in the query that reads the view
