@@ -1,4 +1,9 @@
-//! Whether another engine gets the same state and results by reading a job's input again.
+//! Decides whether another engine gets the same state and results by reading a job's input again.
+//!
+//! For example, a sum for each customer depends only on its source, so a replay of that whole source
+//! rebuilds it. A sum for each hour of event time needs only the rows of the open windows
+//! ([`Plan::windowed_input`]). A filter on the current time before either sum is among the
+//! [`Derivation::influences`], because a replay would keep other rows.
 
 use std::collections::BTreeSet;
 use std::mem::discriminant;

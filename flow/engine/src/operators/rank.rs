@@ -3,9 +3,14 @@
 //! in the cell. With a unique key, the index has `key, name of the entry`, and the cell ends with
 //! the key's columns.
 //!
-//! While updates are folded, the single row is held, and behind it whether the key has had one. For
-//! more rows, the first place that has changed is held, and the number of rows that the key has
-//! had.
+//! For example, take the top two by descending price over an input with retractions. A key gets the
+//! prices 5, 9 and 7. Its entries are then in the order 9, 7, 5, and its cell counts three arrivals
+//! and three entries. If 9 is retracted, the stored 5 enters the result. Without retractions, the
+//! operator drops the entry of 5 when 7 arrives.
+//!
+//! While updates are folded, the operator holds the single row, followed by whether the key has had
+//! one. For more rows, it holds the first place that has changed, and the number of rows that the
+//! key has had.
 
 use std::cmp::Ordering;
 
