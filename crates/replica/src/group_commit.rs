@@ -293,11 +293,6 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    #[doc(hidden)]
-    pub fn vouch(&mut self) {
-        self.write_successor_block();
-    }
-
     /// Attaches events that need no block of their own to the last block in flight, or processes
     /// them now if there is none.
     fn complete_without_block(&mut self, completions: Vec<Completion>) {

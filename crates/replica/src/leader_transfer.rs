@@ -73,11 +73,6 @@ impl<D: Disk> Shard<D> {
         started.count()
     }
 
-    #[doc(hidden)]
-    pub fn hand_over_all(&mut self, now: Now) -> usize {
-        self.transfer_all_leaderships(now)
-    }
-
     /// How many leadership transfers are in progress.
     #[must_use]
     pub fn leader_transfer_count(&self) -> usize {
@@ -86,11 +81,6 @@ impl<D: Disk> Shard<D> {
         replicas
             .filter(|replica| matches!(&replica.role, Role::Leader(leader) if leader.transfer.is_some()))
             .count()
-    }
-
-    #[doc(hidden)]
-    pub fn handing_over(&self) -> usize {
-        self.leader_transfer_count()
     }
 
     /// Starts Raft's transfer once all entries are committed, or cancels it after the deadline.

@@ -163,11 +163,6 @@ impl<D: Disk> Shard<D> {
         self.links.is_live(node)
     }
 
-    #[doc(hidden)]
-    pub fn is_heard_of(&self, node: BrokerId) -> bool {
-        self.is_node_live(node)
-    }
-
     /// The nodes that get this one's heartbeats.
     pub fn linked_nodes(&self) -> impl Iterator<Item = BrokerId> {
         self.links.nodes.keys().copied()

@@ -88,11 +88,6 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    #[doc(hidden)]
-    pub fn not_sent(&mut self, partition: TopicPartition, message: &PeerMessage) {
-        self.on_send_failed(partition, message);
-    }
-
     pub(crate) fn receive_raft(&mut self, group: GroupId, message: Message) {
         if let Some(index) = message.cached_index() {
             return self.on_cache_report(group, &message, index);

@@ -82,11 +82,6 @@ impl<D: Disk> Shard<D> {
         self.start_throttled_reads(self.latest.tick);
     }
 
-    #[doc(hidden)]
-    pub fn set_pace(&mut self, rate: Option<u64>) {
-        self.set_throttle_rate(rate);
-    }
-
     /// Sets whether reassignments of a partition that is led here are throttled.
     pub fn set_throttled(&mut self, group: GroupId, is_throttled: bool) {
         if is_throttled {
@@ -94,11 +89,6 @@ impl<D: Disk> Shard<D> {
         } else if self.throttle.groups.remove(&group) {
             self.start_throttled_reads(self.latest.tick);
         }
-    }
-
-    #[doc(hidden)]
-    pub fn keep_pace(&mut self, group: GroupId, is_throttled: bool) {
-        self.set_throttled(group, is_throttled);
     }
 
     /// Sets the partitions that the balancer is moving, and the bytes per second that this node may

@@ -256,9 +256,4 @@ impl<D: Disk> Shard<D> {
         self.resume_paused();
         self.submit_range_writes();
     }
-
-    #[doc(hidden)]
-    pub fn stretches_written(&mut self, done: RangesWritten) {
-        self.ranges_written(done);
-    }
 }
