@@ -7,7 +7,7 @@ use std::sync::Arc;
 use datafusion::catalog::TableProvider;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::ViewTable;
-use datafusion::logical_expr::{Expr as Planned, LogicalPlan, Projection};
+use datafusion::logical_expr::{Expr as Planned, LogicalPlan, LogicalPlanBuilder, Projection};
 use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement};
 use flow_model::{DataType, Field, SourceType};
 use futures::future::BoxFuture;
@@ -202,6 +202,8 @@ impl Engine {
                 columns.push(Planned::Column(column.ok_or_else(lost)?.clone()).alias(&field.name));
             }
             let plan = LogicalPlan::Projection(Projection::try_new(columns, Arc::new(plan))?);
+            // DataFusion drops the ORDER BY of a table without a limit, but PostgreSQL keeps it.
+            let plan = LogicalPlanBuilder::from(plan).limit(0, None)?.build()?;
             Ok(Arc::new(ViewTable::new(plan, None)) as Arc<dyn TableProvider>)
         })
     }

@@ -107,9 +107,7 @@ pub async fn readable(client: &Arc<Client>) -> Result<(Vec<String>, Vec<JobTable
         Some(
             it.writer
                 .as_ref()
-                .filter(|writer| {
-                    is_whole && writer.is_local() && writer.job == crate::job::legal_name(topic)
-                })?
+                .filter(|writer| is_whole && writer.is_local() && writer.job == *topic)?
                 .job
                 .clone(),
         )

@@ -540,10 +540,8 @@ fn views_hints_and_zones_mean_the_same_in_both_engines() {
         assert_eq!(run(&sql), rows, "{from}");
     }
     for from in ["v", hinted] {
-        let sql = format!("{view} SELECT substring(_value, 0, 3) FROM {from}");
-        cluster
-            .sql(&sql)
-            .fails_with("would not give the query's result");
+        let sql = format!("{view} SELECT length(substring(_value, 0, 3)) AS n FROM {from}");
+        assert_eq!(run(&sql), "n\n2\n2\n2\n", "{from}");
     }
 
     // A query of the records that exist finds none of them late.

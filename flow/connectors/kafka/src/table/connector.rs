@@ -16,6 +16,14 @@ use super::{KafkaTable, PLAIN, UPSERT};
 /// Reads and writes the topics of any Kafka cluster.
 pub struct KafkaConnector;
 
+impl KafkaConnector {
+    /// Opens the sink of a table outside a job.
+    #[doc(hidden)]
+    pub fn sink(table: &Table, context: &Context) -> Result<impl Sink + use<>> {
+        KafkaSink::open(table, context)
+    }
+}
+
 impl TableConnector for KafkaConnector {
     fn names(&self) -> &'static [&'static str] {
         &[PLAIN, UPSERT]

@@ -1,6 +1,5 @@
-//! Decodes and writes a table's records outside a job.
+//! Decodes a table's records outside a job.
 
-use flow_connector_api::table::{Context, Sink};
 use flow_model::{Changelog, Need, Row};
 use flow_plan::Table;
 use flow_state::Result;
@@ -65,14 +64,6 @@ impl TableFormat {
             Ok(())
         })?;
         Ok(rows)
-    }
-}
-
-impl super::KafkaConnector {
-    /// Opens the sink of a table outside a job.
-    #[doc(hidden)]
-    pub fn sink(table: &Table, context: &Context) -> Result<impl Sink + use<>> {
-        super::sink::KafkaSink::open(table, context)
     }
 }
 
