@@ -22,13 +22,18 @@ impl Planner<'_> {
             .is_read
             .then(|| (self.clone(), statement.clone()));
         let planned = self.execute_in_any_case(statement, position);
+        // A field of `after` without its ROW means a captured table's rows, as it does in a query.
+        let may_need_them =
+            planned.is_err() || (self.cluster.has_bare_field && self.cluster.is_exact());
         let Some((mut planner, statement)) =
-            second.filter(|_| planned.is_err() && self.cluster.names_metadata)
+            second.filter(|_| may_need_them && self.cluster.names_metadata)
         else {
             return planned;
         };
         planner.cluster.has_record_columns = true;
-        planner.execute_in_any_case(statement, position)?;
+        if let Err(error) = planner.execute_in_any_case(statement, position) {
+            return planned.or(Err(error));
+        }
         planner.cluster.has_record_columns = false;
         *self = planner;
         Ok(())

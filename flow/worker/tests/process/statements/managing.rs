@@ -2,6 +2,7 @@
 //! tested with.
 
 use super::{Cluster, PAYMENTS, REVENUE};
+use crate::broker::{batches, record};
 use crate::connectors::postgres::Connection;
 
 #[test]
@@ -125,4 +126,25 @@ fn a_view_follows_metadata_and_gets_an_added_column_when_it_is_replaced() {
             "2|1|1|x\n1|2|2|\n",
         );
     }
+}
+
+#[test]
+fn the_metadata_of_a_captured_row_is_that_of_its_last_event() {
+    let cluster = Cluster::start("");
+    let send = |id: i32, op: &str, v: i32| {
+        let key = format!(r#"{{"id":{id}}}"#);
+        let value = format!(r#"{{"op":"{op}","before":null,"after":{{"id":{id},"v":{v}}}}}"#);
+        let mut event = record(&value);
+        event.key = Some(key.as_bytes());
+        cluster.broker.send(batches("t", 0, [event]));
+    };
+    cluster.broker.create("t", 1);
+    send(1, "c", 1);
+    send(2, "c", 2);
+    let query = "SELECT sum(_offset) AS o, sum(v) AS v FROM t";
+    cluster
+        .psql(&format!("CREATE MATERIALIZED VIEW m AS {query}"))
+        .succeeds();
+    send(2, "u", 5);
+    cluster.becomes(&format!("{query}; SELECT * FROM m"), "2|6\n2|6\n");
 }
