@@ -6,6 +6,8 @@
 
 mod situation;
 
+use std::collections::BTreeMap;
+
 use situation::search;
 use thalweg_sim::Workload::{
     Balance, Bulk, Compaction, Contest, Groups, Lag, Large, Mixed, Moves, Pairs, Production, Tight,
@@ -474,7 +476,7 @@ fn uncleanly_elected_sole_replica_leads_in_the_new_term() {
 /// The leader of an idle partition listed the old replica while the new one was empty.
 #[test]
 fn a_replica_that_is_replaced_leaves_the_isr() {
-    production(5).reach(&[500_063], &[".raft is damaged", "Corrupt"]);
+    production(5).reach(&[500_063, 502_078], &[".raft is damaged", "Corrupt"]);
 }
 
 /// The records of a partition's only replica were damaged in the journal, and the node never
@@ -500,7 +502,7 @@ fn unclean_election_loses_only_records_the_elected_replica_lacked() {
 /// Each election of an empty partition replaced the replica that the one before had created.
 #[test]
 fn repeated_unclean_elections_lead_to_a_leader() {
-    production(5).reach(&[500_159], &["replica: None", "has elected"]);
+    production(5).reach(&[500_159, 500_317], &["replica: None", "has elected"]);
 }
 
 /// A restored replica and an unclean election without it skipped the same number of terms.
@@ -512,7 +514,25 @@ fn a_restore_and_an_unclean_election_share_no_epoch() {
 /// An heir that was elected kept hiding its commit index, so its next leader left it out of the ISR.
 #[test]
 fn an_elected_heir_returns_to_the_isr() {
-    production(5).reach(&[500_183], &["replica: ReplicaId(7), term: Term(30001)"]);
+    search("an heir is elected", [500_183, 504_538], |seed| {
+        let outcome = production(5).traced().check(seed);
+        elects_an_heir(outcome.trace.text()) && !outcome.has_unwitnessed_loss
+    });
+}
+
+/// Whether an unclean election chooses a replica that the partition got in the election before.
+fn elects_an_heir(trace: &str) -> bool {
+    let mut elections = trace.lines().filter_map(|line| {
+        let (before, elected) = line.split_once(" has elected ")?;
+        let ids = elected.split("ReplicaId(").skip(1);
+        let mut ids = ids.filter_map(|id| id.split_once(')')?.0.parse::<u64>().ok());
+        Some((before.rsplit(' ').next()?, ids.next()?, ids.next()?))
+    });
+    let mut first_heirs = BTreeMap::new();
+    elections.any(|(partition, replica, first_new)| {
+        let first_heir = first_heirs.insert(partition, first_new);
+        first_heir.is_some_and(|first| (first..first_new).contains(&replica))
+    })
 }
 
 #[test]

@@ -58,8 +58,13 @@ pub(super) fn run(log: &Log) -> Result<()> {
 /// Simulates seeds that follow from the source's digest, so each change tries others.
 pub(super) fn fresh_seeds(digest: u64) -> Result<()> {
     let first = digest % 1_000_000_000;
-    for workload in ["mixed", "pairs", "production"] {
-        let args = format!("--workload {workload} --from {first} --seeds 50");
+    for kind in [
+        "--workload mixed",
+        "--workload pairs",
+        "--workload production",
+        "--drills",
+    ] {
+        let args = format!("{kind} --from {first} --seeds 50");
         println!("cargo xtask sim {args}");
         sim::run(&args.split(' ').map(str::to_owned).collect::<Vec<_>>())?;
     }

@@ -267,6 +267,14 @@ impl Drill {
         }
     }
 
+    fn create(&mut self, topic: &str, nodes: &[i32]) {
+        create_on(&self.nodes, topic, nodes);
+        if env_number("THALWEG_RECOVERY_CACHING", 0) > 0 {
+            let command = format!("config set topic {topic} write.caching=true");
+            self.wait_until("write caching", |drill| drill.run(&command).0);
+        }
+    }
+
     /// A connection to the leader of a topic, and its epoch.
     fn leader(&self, topic: &str) -> Option<(Client, i32)> {
         (1..).zip(&self.nodes.running).find_map(|(id, node)| {
@@ -334,14 +342,14 @@ fn prepare(case: Case) -> Drill {
     drill.start_all();
     let ((_, later_nodes), earlier) = TOPICS.split_last().unwrap();
     for (topic, nodes) in earlier {
-        create_on(&drill.nodes, topic, nodes);
+        drill.create(topic, nodes);
     }
     drill.fill(earlier, "old");
     if case.count(&[Restored]) > 0 {
         drill.back_up(case.is_killed);
     }
     drill.fill(earlier, "new");
-    create_on(&drill.nodes, LATER, later_nodes);
+    drill.create(LATER, later_nodes);
     drill.fill(&[(LATER, later_nodes)], "new");
     drill.wait_until("health", |drill| drill.run("cluster health").0);
     drill

@@ -1,6 +1,29 @@
 //! Scripted drills, and a sample of the seeds that `cargo xtask sim --drills` runs.
 
-use thalweg_sim::{recover_restored_and_intact, restore_beside_damaged_partner};
+use thalweg_sim::{recover_restored_and_intact, restore_beside_damaged_partner, run_drill};
+
+use crate::situation::search;
+
+#[test]
+fn an_operator_who_follows_the_advice_ends_every_wait_and_keeps_the_protected_records() {
+    let mut missing = vec![
+        "shuts down",
+        "a save fails",
+        "shows a rollback",
+        "follows PutFilesBack",
+        "is given up",
+        "follows Elect",
+        "are recovered",
+        "has recovered the cluster without this node",
+        "is quarantined",
+    ];
+    search("an operator needs these remedies", [7, 13, 17], |seed| {
+        let outcome = run_drill(seed, true).outcome;
+        assert_eq!(outcome.violation, None, "seed {seed}");
+        missing.retain(|event| !outcome.trace.text().contains(event));
+        missing.is_empty()
+    });
+}
 
 #[test]
 fn a_damaged_replica_of_two_is_not_replaced_by_a_restored_one() {
