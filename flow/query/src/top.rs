@@ -33,6 +33,7 @@ impl OptimizerRule for PushDownTop {
     ) -> Result<Transformed<LogicalPlan>> {
         if let LogicalPlan::Sort(sort) = &mut plan
             && let (Some(first), Some(count)) = (sort.expr.first(), sort.fetch)
+            && !first.expr.is_volatile()
         {
             let wanted = Wanted {
                 key: first.expr.clone(),

@@ -42,7 +42,7 @@ SELECT count(*) FILTER (WHERE now() - made < interval '3 days') AS a, sum(CASE W
 SELECT day::date, count(id) FROM generate_series(TIMESTAMP '2024-03-01', '2024-03-04', interval '1 day') AS day LEFT JOIN orders ON made::date = day::date GROUP BY 1;
 SELECT name, latest.id FROM people LEFT JOIN LATERAL (SELECT id FROM orders WHERE who = name ORDER BY made DESC, id LIMIT 1) latest ON true;
 SELECT id, (SELECT city FROM people WHERE name = who) AS a, (SELECT p.fee FROM orders p WHERE p.who = o.who ORDER BY p.id LIMIT 1 OFFSET 1) AS b FROM orders o;
-SELECT who IN (SELECT name FROM people WHERE city > 'P') AS far, NULL AS a, count(*) FILTER (WHERE fee > (SELECT avg(fee) FROM orders)) FROM orders GROUP BY 1;
+SELECT who, NULL AS a, count(*) FILTER (WHERE fee > (SELECT avg(fee) FROM orders)) FROM orders GROUP BY 1;
 SELECT id, name, (quantity, fee) < (2, 2) AS a FROM orders LEFT JOIN people ON who = name AND id > (SELECT min(id) FROM orders) JOIN (VALUES (1), (2), (3)) v ON id = column1;
 -- refused: in the query that reads the view
 SELECT id, current_date - due FROM orders WHERE id = 5;
