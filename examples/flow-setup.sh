@@ -3,11 +3,14 @@
 # The broker listens on $PORT, and its console on $CONSOLE_PORT if that is set. If a port is busy, it takes later ones.
 # It uses the programs that THALWEG_BIN and THALWEG_FLOW_BIN name, else those on PATH, and else builds both. Background processes end with the script.
 set -euo pipefail
+# Before 4.4, as on macOS, Bash takes an empty array for an unset variable.
+((BASH_VERSINFO[0] * 100 + BASH_VERSINFO[1] >= 404)) || set +u
 CDPATH='' cd "$(dirname "${BASH_SOURCE[0]}")/.."
 THALWEG_BIN=${THALWEG_BIN:-$(type -P thalweg || true)}
 THALWEG_FLOW_BIN=${THALWEG_FLOW_BIN:-$(type -P thalweg-flow || true)}
 if [ -z "$THALWEG_BIN" ] || [ -z "$THALWEG_FLOW_BIN" ]; then
-    target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+    target=${CARGO_TARGET_DIR:-target}
+    [[ "$target" = /* ]] || target=$PWD/$target
     scripts/flow.sh cargo build --locked --bin thalweg-flow --target-dir "$target"
     cargo build --locked --workspace --bin thalweg --target-dir "$target"
     THALWEG_BIN=$target/debug/thalweg

@@ -2,6 +2,8 @@
 # Installs the packages for one program of demo.sh, and builds it with progress. A failure names its cause and a remedy.
 #   demo-build.sh thalweg|thalweg-flow
 set -euo pipefail
+# Before 4.4, as on macOS, Bash takes an empty array for an unset variable.
+((BASH_VERSINFO[0] * 100 + BASH_VERSINFO[1] >= 404)) || set +u
 CDPATH='' cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # shellcheck source=scripts/jobs.sh
 source scripts/jobs.sh
@@ -15,7 +17,8 @@ case "$program" in
         exit 2
         ;;
 esac
-target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+target=${CARGO_TARGET_DIR:-target}
+[[ "$target" = /* ]] || target=$PWD/$target
 log=$target/demo-$role.log
 
 # give_up CAUSE REMEDY
@@ -30,9 +33,12 @@ give_up() {
 show_progress() {
     local line status pending='' bar='' erase='' began=$SECONDS due=$SECONDS
     [ ! -t 1 ] || erase=$'\r\e[K'
+    # Bash 3 cannot tell a timeout from the end of the input.
+    local options=()
+    [ "${BASH_VERSINFO[0]}" -lt 4 ] || options+=(-t 5)
     while true; do
         status=0
-        IFS= read -r -t 5 line || status=$?
+        IFS= read -r "${options[@]}" line || status=$?
         # A read that times out may return the start of a line.
         pending+=$line
         if [ "$status" -le 128 ]; then
@@ -56,9 +62,11 @@ show_progress() {
 
 # The profile and the features are those of the tests, so that neither repeats the other's work.
 compile() {
+    local unbuffered_tr=(stdbuf -oL tr)
+    [ "$(uname)" != Darwin ] || unbuffered_tr=(/usr/bin/tr -u)
     CARGO_TERM_COLOR=never CARGO_TERM_PROGRESS_WHEN=always CARGO_TERM_PROGRESS_WIDTH=72 \
         "${cargo[@]}" build --locked --workspace --bin "$program" --target-dir "$target" 2>&1 |
-        stdbuf -oL tr '\r' '\n' | tee "$log" | show_progress
+        "${unbuffered_tr[@]}" '\r' '\n' | tee "$log" | show_progress
 }
 
 printf '\n==> Building the %s, without optimization\n' "$role"

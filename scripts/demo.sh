@@ -7,6 +7,8 @@
 # Without --serve and without a terminal, it runs a job on records that a Kafka client produced, checks the result and exits.
 # THALWEG_BIN and THALWEG_FLOW_BIN name programs to use. PORT, CONSOLE_PORT and QUERY_PORT are the first ports that they try.
 set -euo pipefail
+# Before 4.4, as on macOS, Bash takes an empty array for an unset variable.
+((BASH_VERSINFO[0] * 100 + BASH_VERSINFO[1] >= 404)) || set +u
 top=$(CDPATH='' cd "$(dirname "$0")/.." && pwd)
 
 fail() {
@@ -44,14 +46,16 @@ fi
 locate() {
     local path
     path=$(type -P -- "$1") || fail "cannot find the program $1; scripts/install.sh installs it"
-    realpath -s -- "$path"
+    [[ "$path" = /* ]] || path=$PWD/$path
+    echo "$path"
 }
 
 [ -z "${THALWEG_BIN:-}" ] || THALWEG_BIN=$(locate "$THALWEG_BIN")
 [ -z "${THALWEG_FLOW_BIN:-}" ] || THALWEG_FLOW_BIN=$(locate "$THALWEG_FLOW_BIN")
 caller_directory=$PWD
 cd "$top"
-target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+target=${CARGO_TARGET_DIR:-target}
+[[ "$target" = /* ]] || target=$PWD/$target
 
 step() { printf '\n==> %s\n' "$1"; }
 
@@ -94,7 +98,9 @@ CONSOLE_PORT=${CONSOLE_PORT:-19644}
 source examples/flow-setup.sh
 echo "$("$THALWEG_BIN" --version) listens on $THALWEG_BOOTSTRAP."
 
-client() { timeout 60 kcat -q -F /dev/null -b "$THALWEG_BOOTSTRAP" "$@"; }
+time_limit=()
+! command -v timeout >/dev/null || time_limit=(timeout 60)
+client() { "${time_limit[@]}" kcat -q -F /dev/null -b "$THALWEG_BOOTSTRAP" "$@"; }
 
 step "Producing to the topic 'orders' with kcat, a Kafka client"
 orders='{"product": "tea", "quantity": 2, "price": 3.25}
@@ -109,14 +115,15 @@ grep '^INSERT' examples/flow-revenue/job.sql
 sed "s/localhost:9092/$THALWEG_BOOTSTRAP/" examples/flow-revenue/job.sql >"$scratch/revenue.sql"
 THALWEG_FLOW_POSTGRES=127.0.0.1:0 THALWEG_FLOW_ARROW=127.0.0.1:0 \
     start job "$THALWEG_FLOW_BIN" run "$scratch/revenue.sql" --state-dir "$scratch/state"
-if ! wait "${started[-1]}"; then
+if ! wait $!; then
     cat "$scratch/job.log" >&2
     fail "the job failed"
 fi
-unset 'started[-1]'
+unset "started[$((${#started[@]} - 1))]"
 
 # In an upsert topic, the last record of a key is its current row.
-result=$(client -C -e -t revenue -X isolation.level=read_committed -f '%k %s\n' | tac | sort -s -u -k 1,1 | cut -d ' ' -f 2-)
+result=$(client -C -e -t revenue -X isolation.level=read_committed -f '%k %s\n' |
+    awk '{ rows[$1] = $2 } END { for (key in rows) print rows[key] }' | sort)
 expected='{"product":"cake","total":4.75}
 {"product":"coffee","total":8.4}
 {"product":"tea","total":9.75}'

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds thalweg-flow, with the system's RocksDB where there is one and the bundled source otherwise.
+# Builds thalweg-flow, with the RocksDB of Debian or Ubuntu where there is one and the bundled source otherwise.
 #   flow.sh install [OPTION…]   installs it beside cargo's other programs
 #   flow.sh test [ARGUMENT…]    builds the broker and runs the tests of flow/; FLOW_TEST_SETUP=test skips `setup.sh connectors`
 #   flow.sh lint                runs ruff and mypy on the Python that is part of it
@@ -8,20 +8,25 @@
 #   flow.sh cargo ARGUMENT…     runs cargo on the worker's packages, unless the arguments select others
 #   flow.sh COMMAND…            builds it and runs it in the current directory, as in `flow.sh run job.sql`
 set -euo pipefail
+# Before 4.4, as on macOS, Bash takes an empty array for an unset variable.
+((BASH_VERSINFO[0] * 100 + BASH_VERSINFO[1] >= 404)) || set +u
 root=$(CDPATH='' cd "$(dirname "$0")/.." && pwd)
 "$root/scripts/setup.sh" flow >&2
 
 if [ -z "${ROCKSDB_LIB_DIR:-}${ROCKSDB_COMPILE:-}" ]; then
     # The bindings come from the crate's own header. Every function that the worker calls is in RocksDB 7.8 and later.
-    if pkg-config --atleast-version=7.8 rocksdb 2>/dev/null; then
-        ROCKSDB_LIB_DIR=$(pkg-config --variable=libdir rocksdb)
+    # Other builds of the library may bring their own allocator, as conda-forge's does, with which the worker crashes.
+    if library=$(dpkg-query --listfiles librocksdb-dev 2>/dev/null | grep '/librocksdb\.so$') &&
+        dpkg --compare-versions "$(dpkg-query --show --showformat '${Version}' librocksdb-dev)" ge 7.8; then
+        ROCKSDB_LIB_DIR=${library%/*}
         export ROCKSDB_LIB_DIR
     else
-        echo "No RocksDB 7.8 or later found: the first build compiles the bundled one, which takes much longer." >&2
+        echo "There is no librocksdb-dev 7.8 or later of Debian or Ubuntu: the first build compiles the bundled one, which takes much longer." >&2
     fi
 fi
 
-target=$(cd "$root" && realpath -m "${CARGO_TARGET_DIR:-target}")
+target=${CARGO_TARGET_DIR:-target}
+[[ "$target" = /* ]] || target=$root/$target
 # The tests run their Python clients with this interpreter, which `setup.sh flow-test` installs.
 export FLOW_PYTHON=${XDG_CACHE_HOME:-$HOME/.cache}/thalweg/flow-python/bin/python
 
@@ -61,9 +66,10 @@ case "${1:-}" in
         ;;
     lint)
         "$root/scripts/setup.sh" flow-test >&2
-        venv=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")/flow-lint
-        [ -x "$venv/bin/mypy" ] || { python3 -m venv "$venv" && "$venv/bin/pip" install --quiet 'ruff==0.14.*' 'mypy==1.*'; }
-        "$venv/bin/ruff" check --quiet --no-cache "$root/flow" "$root/crates/released" "$root/deploy"
+        venv=$target/flow-lint
+        [ -x "$venv/bin/pytest" ] || { python3 -m venv "$venv" && "$venv/bin/pip" install --quiet 'ruff==0.14.*' 'mypy==1.*' 'pytest==8.*'; }
+        "$venv/bin/ruff" check --quiet --no-cache "$root/flow" "$root/crates/released" "$root/deploy" "$root/python"
+        "$venv/bin/mypy" --strict --ignore-missing-imports --cache-dir "$venv/cache" "$root/python"
         "$venv/bin/mypy" --strict --ignore-missing-imports --cache-dir "$venv/cache" "$root/flow/worker/tests/process/iceberg/peers/lake.py"
         exec "$venv/bin/mypy" --strict --cache-dir "$venv/cache" "$root/crates/released/list_items.py" "$root/flow/udf/src/driver.py" "$root/flow/udf/src/flink/pyflink_driver.py" "$root"/flow/worker/src/commands/templates/*.py
         ;;

@@ -8,12 +8,16 @@
 # --edge builds the broker alone and without tiered storage. Options that select features, a target or a binary apply to
 # the broker, and leave the worker out too.
 set -euo pipefail
+# Before 4.4, as on macOS, Bash takes an empty array for an unset variable.
+((BASH_VERSINFO[0] * 100 + BASH_VERSINFO[1] >= 404)) || set +u
 top=$(CDPATH='' cd "$(dirname "$0")/.." && pwd)
 
 fail() {
     echo "error: $*" >&2
     exit 1
 }
+
+absolute() { if [[ "$1" = /* ]]; then echo "$1"; else echo "$PWD/${1#./}"; fi; }
 
 archive=
 root=
@@ -52,7 +56,8 @@ while [ $# -gt 0 ]; do
         --root)
             # The shell leaves the tilde in --root=~/DIRECTORY.
             [[ "$value/" != \~/* ]] || value=$HOME${value:1}
-            root=$(realpath -ms -- "$value") || fail "--root needs a directory"
+            [ -n "$value" ] || fail "--root needs a directory"
+            root=$(absolute "$value")
             ;;
         --locked) ;;
         -*)
@@ -112,7 +117,8 @@ register() {
     local list=$root/.crates.toml id
     id=$(cargo pkgid --package "$1")
     [ -s "$list" ] || echo '[v1]' >"$list"
-    sed -i "/^\"$1 /d" "$list"
+    sed "/^\"$1 /d" "$list" >"$list.new"
+    mv "$list.new" "$list"
     echo "\"$1 ${id##*@} (${id%#*})\" = [\"$2\"]" >>"$list"
 }
 
@@ -126,7 +132,7 @@ install_from_source() {
     # The worker's packages are installed now, so that sudo does not wait for a password in the middle of the build.
     ! "$with_worker" || scripts/setup.sh flow || echo "Continuing with the broker, which needs fewer packages." >&2
     scripts/setup.sh build
-    CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+    CARGO_TARGET_DIR=$(absolute "${CARGO_TARGET_DIR:-target}")
     export CARGO_TARGET_DIR
     if "$with_worker" && "$is_one_build" && ! cargo_settings_move_files; then
         build_both
@@ -148,22 +154,23 @@ verify_checksum() {
     fi
     local expected actual
     # Tools differ in where they put the name of the file, and in their line ends.
-    expected=$(grep -m 1 -owE '[0-9a-fA-F]{64}' <"$archive.sha256") || true
-    actual=$(sha256sum <"$archive")
-    [ "${actual%% *}" = "${expected,,}" ] || fail "$archive does not match the checksum in $archive.sha256; copy both again"
+    expected=$(grep -m 1 -owE '[0-9a-fA-F]{64}' <"$archive.sha256" | tr A-F a-f) || true
+    actual=$(if command -v sha256sum >/dev/null; then sha256sum; else shasum -a 256; fi <"$archive")
+    [ "${actual%% *}" = "$expected" ] || fail "$archive does not match the checksum in $archive.sha256; copy both again"
     echo "The checksum is correct."
 }
 
 # Installs the programs of the named archive, or else of the unpacked one that contains this script.
 install_archive() {
-    local option listing programs=(thalweg)
+    local option listing folder=$top programs=(thalweg)
     for option in "${options[@]}"; do
         [[ "$option" =~ ^(-f|--force)$ ]] || fail "an archive is already built, and takes only --root and --broker-only"
     done
     if [ -n "$archive" ]; then
         verify_checksum
-        listing=$(tar -tz <"$archive" 2>/dev/null) || fail "$archive is not a complete .tar.gz file"
-        grep -qxE '[^/]+/thalweg' <<<"$listing" || fail "$archive is not an archive of 'cargo xtask dist': it has no thalweg"
+        listing=$(tar -tzf - <"$archive" 2>/dev/null) || fail "$archive is not a complete .tar.gz file"
+        folder=$(grep -m 1 -xE '[^/]+/thalweg' <<<"$listing") || fail "$archive is not an archive of 'cargo xtask dist': it has no thalweg"
+        folder=${folder%/*}
     else
         listing=$(cd "$top" && printf '%s\n' ./thalweg*)
     fi
@@ -178,21 +185,22 @@ install_archive() {
     if [ -z "$root" ]; then
         if [ "$(id -u)" -eq 0 ]; then root=/usr/local; else root=$HOME/.local; fi
     fi
-    install_programs "$top" "${programs[@]}"
+    install_programs "$folder" "${programs[@]}"
 }
 
-# install_programs DIRECTORY PROGRAM…: takes them from the archive if one is named, and else from the directory.
+# install_programs DIRECTORY PROGRAM…: takes them from the directory, which is in the archive if one is named.
 # It replaces nothing unless all of them start on this machine. It is a subshell, so that it has its own trap.
 install_programs() (
     local program found programs=("${@:2}") bin=${root%/}/bin
     # Beside the destination, because a rename also replaces a running program, and /tmp may forbid execution.
     staging=$(mkdir -p "$bin" && mktemp -d "$bin/.thalweg-XXXXXX") || fail "cannot write to $bin; choose another directory with --root"
     trap 'rm -rf "$staging"' EXIT
+    local sources=()
+    for program in "${programs[@]}"; do sources+=("$1/$program"); done
     if [ -n "$archive" ]; then
-        tar -xz -C "$staging" --no-same-owner --strip-components=1 --wildcards --no-wildcards-match-slash \
-            "${programs[@]/#/*/}" <"$archive"
+        tar -xzf - -C "$staging" --no-same-owner --strip-components=1 -- "${sources[@]}" <"$archive"
     else
-        cp "${programs[@]/#/"$1/"}" "$staging"
+        cp "${sources[@]}" "$staging"
     fi
     for program in "${programs[@]}"; do
         [[ -f "$staging/$program" && ! -L "$staging/$program" ]] || fail "$program in the archive is not a regular file"
@@ -205,7 +213,7 @@ install_programs() (
         fail "thalweg-flow does not start. It needs a glibc and a libstdc++ as new as where it was built. --broker-only leaves it out."
     done
     for program in "${programs[@]}"; do
-        mv -fT "$staging/$program" "$bin/$program"
+        mv -f "$staging/$program" "$bin/$program"
         echo "Installed $("$bin/$program" --version) as $bin/$program"
     done
 

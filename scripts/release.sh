@@ -1,26 +1,15 @@
 #!/usr/bin/env bash
-# Makes a whole release whose worker runs with glibc 2.35 and later, whatever this machine has. It needs Rust and a Docker engine.
+# Makes a whole release for this machine's system and architecture, in target/archives/.
 #   release.sh [--tag TAG]    TAG must name the version of the source
-# The programs are compiled in a container of Ubuntu 22.04. The images take their libraries from this machine.
+# On Linux, it needs Rust, Python, micromamba and a Docker engine. The programs then run on RHEL 9, whatever this machine has.
+# On macOS, it needs Rust, Python and Homebrew's coreutils and gnu-tar, and makes no images.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-[[ $# -eq 0 || ($# -eq 2 && "$1" = --tag) ]] || { sed -n '2,/^set /s/^# //p' "$0" >&2 && exit 2; }
-docker info >/dev/null || { echo "error: no Docker engine responds" >&2 && exit 1; }
-# The archives get the notice of musl from this machine.
-scripts/setup.sh dist
+[[ $# -eq 0 || ($# -eq 2 && "$1" = --tag) ]] || { sed -n '2,/^set /s/^# //p' scripts/release.sh >&2 && exit 2; }
 
-docker build --tag thalweg-builder --build-arg "RUST=$(rustc --version | cut -d ' ' -f 2)" --file docker/Dockerfile.builder scripts
-
-# A directory of its own, because cargo would take libraries that were compiled against this machine's glibc for current.
-built=$(realpath -m "${CARGO_TARGET_DIR:-target}/portable")
-mkdir -p "$built/programs"
-in_builder() {
-    docker run --rm --init --user "$(id -u):$(id -g)" --volume "$PWD:$PWD:ro" --volume "$built:$built" --workdir "$PWD" \
-        --env "CARGO_TARGET_DIR=$built" --env "CARGO_HOME=$built/cargo" thalweg-builder "$@"
-}
-in_builder cargo xtask dist --edge "$@"
-in_builder cargo xtask dist "$@"
-cp "$built/image-edge/thalweg" "$built/programs/thalweg-edge"
-cp "$built/image/thalweg" "$built/release/thalweg-flow" "$built/programs"
-
-cargo xtask dist --all --programs "$built/programs" "$@"
+if [ "$(uname)" = Darwin ]; then
+    PATH=$(brew --prefix coreutils)/libexec/gnubin:$(brew --prefix gnu-tar)/libexec/gnubin:$PATH
+    exec cargo xtask dist --wheel "$@"
+fi
+scripts/setup.sh dist sysroot
+exec cargo xtask dist --all --wheel "$@"

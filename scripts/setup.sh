@@ -6,6 +6,8 @@
 #   kcat, psql     a Kafka client and a PostgreSQL client; they need no Rust
 #   kerberos       MIT Kerberos, and the Kafka clients that are tested with it
 #   dist           what building the release archive needs
+#   sysroot        compilers for an old glibc, with which that archive runs on more systems; needs micromamba
+#   wheel          what test-wheel.sh needs
 #   image          what the container images contain; needs no Rust
 #   image-source   what compiling the images in Docker needs
 #   release        what test-release.sh needs; needs no Rust
@@ -31,6 +33,8 @@
 #   s3, upgrade, link, compat, migration, registry, telemetry    what test-GROUP.sh needs
 #   arm-test, measure-edge    what test-arm.sh and measure-edge.sh need
 set -euo pipefail
+# Before 4.4, as on macOS, Bash takes an empty array for an unset variable.
+((BASH_VERSINFO[0] * 100 + BASH_VERSINFO[1] >= 404)) || set +u
 
 for directory in /usr/sbin /usr/lib/postgresql/*/bin; do
     PATH="$PATH:$directory"
@@ -67,7 +71,6 @@ need_venv() {
 # Leaves out a package that flow.sh would not link to.
 need_rocksdb() {
     [ -z "${ROCKSDB_LIB_DIR:-}${ROCKSDB_COMPILE:-}" ] || return 0
-    ! pkg-config --atleast-version=7.8 rocksdb 2>/dev/null || return 0
     local offered
     offered=$(LC_ALL=C apt-cache policy librocksdb-dev 2>/dev/null | sed -n 's/^ *Candidate: \([0-9]\)/\1/p') || true
     if [ -z "$offered" ] || dpkg --compare-versions "$offered" ge 7.8; then
@@ -87,11 +90,16 @@ add_groups() {
                 need_package ca-certificates
                 ;;
             flow)
-                need c++:build-essential pkg-config:pkg-config
+                need c++:build-essential
+                [ "$(uname)" = Darwin ] || need pkg-config:pkg-config
                 need_package libclang-dev
                 need_rocksdb
                 ;;
-            wasm | console | opensearch | failover | actionlint | nextest) ;;
+            wasm | console | opensearch | failover | actionlint | nextest | sysroot) ;;
+            wheel)
+                need "javac:$java-jdk-headless" go:golang-go node:nodejs
+                need_venv
+                ;;
             kcat) need kcat:kcat ;;
             valgrind) need valgrind:valgrind ;;
             psql) need psql:postgresql-client ;;
@@ -170,6 +178,12 @@ if wants build && ! command -v cargo >/dev/null; then
     exit 1
 fi
 
+# Without these tools, macOS has only placeholders for cc and git.
+if wants build && [ "$(uname)" = Darwin ] && ! xcode-select --print-path >/dev/null 2>&1; then
+    echo "The C compiler is missing: run 'xcode-select --install', then run this again." >&2
+    exit 1
+fi
+
 # A subshell, so that its trap runs when apt has ended.
 install_packages() (
     if ! command -v apt-get >/dev/null; then
@@ -233,6 +247,17 @@ fi
 if wants connectors; then
     from_conda minio minio-server
     from_conda duckdb libduckdb duckdb-cli
+fi
+if wants sysroot && [ ! -e "$cache/sysroot/ready" ]; then
+    # GCC 11 has the libstdc++ of RHEL 9.
+    platform=linux-$(uname -m | sed 's/x86_//')
+    from_conda sysroot "gxx_impl_$platform=11" "sysroot_$platform=2.28"
+    # Otherwise each program would look for its libraries in this directory, on every machine.
+    sed -i "s|-rpath $cache/sysroot/lib||g" "$cache"/sysroot/lib/gcc/*/*/specs
+    # These links lead to the newest libraries, which the compiler itself runs with. Programs must be linked to those of GCC 11.
+    rm -f "$cache"/sysroot/lib/gcc/*/*/lib{stdc++,gcc_s}.so*
+    cp -P "$cache"/sysroot/*-conda-linux-gnu/lib/lib{stdc++,gcc_s}.so* "$cache"/sysroot/lib/gcc/*-conda-linux-gnu/*/
+    touch "$cache/sysroot/ready"
 fi
 if wants actionlint; then
     from_conda actionlint actionlint

@@ -14,4 +14,6 @@ if [[ "$*" =~ ^(-h|--help)$ ]]; then
     exit
 fi
 scripts/setup.sh build
+# The default of macOS is 256 open files.
+[ "$(uname)" != Darwin ] || ulimit -Sn 10240
 exec cargo run --locked --package xtask -- check "${@:-quick}"

@@ -6,6 +6,8 @@ on:
     branches: [main]
     tags: ["v*"]
   pull_request:
+  # A run by hand builds and tests the files of a release without a tag, and keeps them as artifacts.
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -51,20 +53,40 @@ jobs:
       - run: ${{ matrix.command }}
 
   release:
-    if: github.ref_type == 'tag'
-    needs: test
+    if: github.ref_type == 'tag' || github.event_name == 'workflow_dispatch'
     strategy:
+      fail-fast: false
       matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 300
     steps:
       - uses: actions/checkout@v4
       - run: rustup default 1.95
       - run: cargo install --locked cargo-deny && cargo deny check advisories licenses sources
-      - run: scripts/release.sh --tag "$GITHUB_REF_NAME"
-      - run: sudo scripts/test-release.sh target/archives/thalweg-[0-9]*.tar.gz
-      - run: docker/test.sh target/archives/thalweg-images-*.tar.gz
+      - if: runner.os == 'Linux'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - if: runner.os == 'macOS'
+        run: brew install coreutils gnu-tar go kcat
+      - run: scripts/release.sh ${TAG:+--tag "$TAG"}
+        env:
+          TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
+      - run: scripts/test-wheel.sh target/archives/*.whl
+      - if: runner.os == 'Linux'
+        run: |
+          sudo scripts/test-release.sh target/archives/thalweg-[0-9]*.tar.gz
+          docker/test.sh target/archives/thalweg-images-*.tar.gz
+          scripts/install.sh target/archives/thalweg-[0-9]*.tar.gz --root "$RUNNER_TEMP"
+          for image in rockylinux:9 amazonlinux:2023; do
+            docker run --rm --volume "$RUNNER_TEMP/bin:/programs:ro" "$image" /programs/thalweg-flow --version
+          done
+      - if: runner.os == 'macOS'
+        run: |
+          scripts/install.sh target/archives/thalweg-[0-9]*.tar.gz --root "$RUNNER_TEMP"
+          PATH=$RUNNER_TEMP/bin:$PATH scripts/demo.sh --installed
+          scripts/test.sh
       - uses: actions/upload-artifact@v4
         with:
           name: release-${{ matrix.runner }}
@@ -73,7 +95,8 @@ jobs:
           if-no-files-found: error
 
   draft:
-    needs: release
+    if: github.ref_type == 'tag'
+    needs: [test, release]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -81,7 +104,7 @@ jobs:
       - uses: actions/download-artifact@v4
         with:
           merge-multiple: true
-      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." ./*.tar.gz ./*.sha256
+      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." ./*.tar.gz ./*.whl ./*.sha256
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}

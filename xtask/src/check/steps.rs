@@ -103,6 +103,8 @@ pub(super) const STEPS: &[Step] = {
         step(Full, "registry", CLIENTS, |_| script("scripts/test-registry.sh")),
         step(Full, "telemetry", CLIENTS, |_| script("scripts/test-telemetry.sh")),
         step(Full, "chart", CLIENTS, |_| script("deploy/test-chart.sh")),
+        step(Full, "first-module", "", |_| script("scripts/test-first-module.sh")),
+        step(Full, "wheel", CLIENTS, |_| script("scripts/test-wheel.sh")),
         step(Full, "release", CLIENTS, |_| script("scripts/test-release.sh")),
         // This step is last, because it replaces the broker's binary.
         step(Full, "edge", "test nextest", edge_tests),

@@ -22,6 +22,15 @@ const RUNTIME_LIBRARIES: [&str; 8] = [
     "libstdc++.so",
 ];
 
+/// The newest symbol versions of RHEL 9 and Amazon Linux 2023.
+const SYMBOL_VERSIONS_MAX: [(&str, &[u32]); 5] = [
+    ("GLIBC", &[2, 34]),
+    ("GLIBCXX", &[3, 4, 29]),
+    ("CXXABI", &[1, 3, 13]),
+    ("CXXABI_TM", &[1]),
+    ("GCC", &[11, 0]),
+];
+
 /// The properties of a build that decide which checks apply.
 #[derive(Clone, Copy)]
 pub(super) struct Build {
@@ -42,13 +51,46 @@ pub(super) fn check_broker(binary: &[u8], build: Build) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn check_worker(libraries: &[String]) -> Result<()> {
+/// Fails if a Linux program needs a library or a symbol version that RHEL 9 lacks.
+pub(super) fn check_portable(program: &Path) -> Result<()> {
+    let sections = dynamic_sections(program)?;
+    let checked =
+        check_libraries(&shared_libraries(program)?).and_then(|()| check_symbols(&sections));
+    checked.with_context(|| program.display().to_string())
+}
+
+fn check_symbols(sections: &str) -> Result<()> {
+    let names = sections
+        .lines()
+        .filter_map(|line| line.split_once("Name: ")?.1.split(' ').next());
+    let missing = Vec::from_iter(names.filter(|name| is_in_rhel_9(name) != Some(true)));
+    ensure!(
+        missing.is_empty(),
+        "it needs {}, which RHEL 9 lacks",
+        missing.join(", ")
+    );
+    ensure!(
+        !sections.contains("(RPATH)") && !sections.contains("(RUNPATH)"),
+        "it looks for libraries in a directory of this machine"
+    );
+    Ok(())
+}
+
+/// `None` for an unknown kind of version.
+fn is_in_rhel_9(version: &str) -> Option<bool> {
+    let (family, numbers) = version.rsplit_once('_')?;
+    let numbers: Option<Vec<u32>> = numbers.split('.').map(|it| it.parse().ok()).collect();
+    let (_, newest) = SYMBOL_VERSIONS_MAX.iter().find(|it| it.0 == family)?;
+    Some(numbers?.as_slice() <= *newest)
+}
+
+fn check_libraries(libraries: &[String]) -> Result<()> {
     for library in libraries {
         ensure!(
             RUNTIME_LIBRARIES
                 .iter()
                 .any(|name| library.starts_with(name)),
-            "the worker needs {library}, which other machines may lack"
+            "it needs {library}, which other machines may lack"
         );
     }
     Ok(())
@@ -66,10 +108,22 @@ pub(super) fn check_version(program: &Path) -> Result<()> {
     Ok(())
 }
 
+/// What a Linux program asks of the dynamic loader, as `readelf` prints it.
+fn dynamic_sections(program: &Path) -> Result<String> {
+    if cfg!(not(target_os = "linux")) {
+        return Ok(String::new());
+    }
+    let path = program.to_str().context("the path is not UTF-8")?;
+    output(
+        Path::new("."),
+        "env",
+        &["LC_ALL=C", "readelf", "--dynamic", "--version-info", path],
+    )
+}
+
 /// The shared libraries that a dynamic program names.
 pub(super) fn shared_libraries(program: &Path) -> Result<Vec<String>> {
-    let path = program.to_str().context("the path is not UTF-8")?;
-    let section = output(Path::new("."), "readelf", &["--dynamic", path])?;
+    let section = dynamic_sections(program)?;
     let needed = section.lines().filter(|line| line.contains("(NEEDED)"));
     let names = needed.filter_map(|line| line.split(['[', ']']).nth(1));
     Ok(names.map(str::to_owned).collect())
@@ -145,12 +199,42 @@ mod tests {
     }
 
     #[test]
+    fn only_the_symbol_versions_of_rhel_9_pass() {
+        let check = |name| {
+            check_symbols(&format!(
+                "  0x0010:   Name: {name}  Flags: none  Version: 9"
+            ))
+        };
+        for name in [
+            "GLIBC_2.4",
+            "GLIBC_2.34",
+            "GLIBCXX_3.4",
+            "GLIBCXX_3.4.29",
+            "GCC_4.2.0",
+        ] {
+            check(name).unwrap();
+        }
+        for name in [
+            "GLIBC_2.35",
+            "GLIBC_ABI_DT_RELR",
+            "GLIBCXX_3.4.30",
+            "CXXABI_1.3.15",
+            "GCC_12.0.0",
+        ] {
+            assert!(check(name).unwrap_err().to_string().contains(name));
+        }
+        check_symbols(" 0x0f (RPATH)  Library rpath: [/home/builder/lib]").unwrap_err();
+        let own = dynamic_sections(&std::env::current_exe().unwrap()).unwrap();
+        assert!(own.contains("Name: GLIBC_2."), "{own}");
+    }
+
+    #[test]
     fn the_worker_may_need_only_the_runtime_libraries() {
         let mut libraries = shared_libraries(&std::env::current_exe().unwrap()).unwrap();
         assert!(libraries.iter().any(|name| name.starts_with("libc.so")));
-        check_worker(&libraries).unwrap();
+        check_libraries(&libraries).unwrap();
         libraries.push("librocksdb.so.7.8".to_owned());
-        let error = check_worker(&libraries).unwrap_err().to_string();
+        let error = check_libraries(&libraries).unwrap_err().to_string();
         assert!(error.contains("librocksdb.so.7.8"), "{error}");
     }
 }

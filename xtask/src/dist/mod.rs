@@ -1,4 +1,4 @@
-//! `cargo xtask dist`: the programs, their release archives with checksums, and the images.
+//! `cargo xtask dist`: the programs, their release archives with checksums, the wheel and the images.
 
 mod archive;
 #[cfg(test)]
@@ -9,6 +9,7 @@ mod licenses;
 #[cfg(test)]
 mod script_tests;
 mod toolchain;
+mod wheel;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -27,6 +28,9 @@ pub(crate) struct Options {
     /// the images
     #[arg(long = "all", conflicts_with_all = ["is_broker_only", "is_edge", "cross"])]
     is_all: bool,
+    /// Also pack the broker and its pytest fixture as a Python wheel
+    #[arg(long = "wheel", conflicts_with = "is_edge")]
+    has_wheel: bool,
     /// Build only the broker
     #[arg(long = "broker-only")]
     is_broker_only: bool,
@@ -92,6 +96,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             let variant = Options {
                 is_edge,
                 is_broker_only: true,
+                has_wheel: false,
                 ..options.clone()
             };
             match variant.prebuilt_broker() {
@@ -118,7 +123,7 @@ fn pack(options: &Options) -> Result<(PathBuf, PathBuf)> {
         .map_or_else(toolchain::host, |cross| cross.triple.to_owned());
     let broker = match options.prebuilt_broker() {
         Some(path) => {
-            inspect::check_version(&path)?;
+            check_for_this_machine(&path)?;
             if !inspect::shared_libraries(&path)?.is_empty() {
                 target = target.replace("-musl", "-gnu");
             }
@@ -128,7 +133,10 @@ fn pack(options: &Options) -> Result<(PathBuf, PathBuf)> {
     };
     check_broker(&broker, options, &target)?;
     let worker = options.has_worker().then(|| match &options.programs {
-        Some(directory) => prebuilt_worker(directory),
+        Some(directory) => {
+            let path = directory.join("thalweg-flow");
+            check_for_this_machine(&path).map(|()| path)
+        }
         None => build_worker(),
     });
     let worker = worker.transpose()?;
@@ -144,6 +152,9 @@ fn pack(options: &Options) -> Result<(PathBuf, PathBuf)> {
         .cross
         .map_or_else(String::new, |cross| format!("-{}", cross.name));
     let staged = stage_for_image(&broker, &notices, &format!("{edge}{architecture}"))?;
+    if options.has_wheel {
+        println!("{}", wheel::write(&staged, &target, &folder)?.display());
+    }
     Ok((archive, staged))
 }
 
@@ -166,19 +177,18 @@ fn check_broker(built: &Path, options: &Options, target: &str) -> Result<()> {
         is_static,
     };
     inspect::check_broker(&binary, build).with_context(|| built.display().to_string())?;
-    let linkage = if is_static { "static" } else { "needs glibc" };
+    let linkage = if is_static { "static" } else { "dynamic" };
     println!("thalweg: {} bytes, {linkage}", binary.len());
     Ok(())
 }
 
-/// A worker that was built for this machine may need its RocksDB, which is only a warning.
-fn prebuilt_worker(directory: &Path) -> Result<PathBuf> {
-    let path = directory.join("thalweg-flow");
-    inspect::check_version(&path)?;
-    if let Err(error) = inspect::check_worker(&inspect::shared_libraries(&path)?) {
-        eprintln!("warning: {error}");
+/// A program that was built for this machine may need its libraries, which is only a warning.
+fn check_for_this_machine(path: &Path) -> Result<()> {
+    inspect::check_version(path)?;
+    if let Err(error) = inspect::check_portable(path) {
+        eprintln!("warning: {error:#}");
     }
-    Ok(path)
+    Ok(())
 }
 
 /// The worker loads DuckDB with `dlopen`, so it cannot be static. RocksDB is linked into it.
@@ -195,17 +205,17 @@ fn build_worker() -> Result<PathBuf> {
             "--config",
             "profile.release.package.librocksdb-sys.codegen-units=2",
         ]);
+    let target = toolchain::use_sysroot(&mut cargo)?;
     build(&mut cargo)?;
 
-    let built = paths::target_dir().join("release/thalweg-flow");
-    let libraries = inspect::shared_libraries(&built)?;
-    inspect::check_worker(&libraries).with_context(|| built.display().to_string())?;
-
-    let bytes = fs::metadata(&built)?.len();
-    println!(
-        "thalweg-flow: {bytes} bytes, needs {}",
-        libraries.join(", ")
-    );
+    let folder = paths::target_dir().join(target.as_deref().unwrap_or_default());
+    let built = folder.join("release/thalweg-flow");
+    if target.is_some() {
+        inspect::check_portable(&built)?;
+    } else {
+        check_for_this_machine(&built)?;
+    }
+    println!("thalweg-flow: {} bytes", fs::metadata(&built)?.len());
     Ok(built)
 }
 

@@ -1,4 +1,4 @@
-//! The targets of the broker, and the compilers that they need.
+//! The targets of the programs, and the compilers that they need.
 
 use std::process::{Command, Stdio};
 
@@ -34,6 +34,7 @@ pub(super) const CROSS: [Cross; 2] = [
 pub(super) fn host() -> String {
     match std::env::consts::ARCH {
         "arm" => ARMV7.to_owned(),
+        other if cfg!(target_os = "macos") => format!("{other}-apple-darwin"),
         other => format!("{other}-unknown-linux-musl"),
     }
 }
@@ -98,6 +99,41 @@ fn cross_tools(cross: &Cross) -> Result<Vec<(String, String)>> {
     tools.extend([(linker, compiler.clone()), (variable, compiler)]);
     tools.retain(|(name, _)| std::env::var_os(name).is_none());
     Ok(tools)
+}
+
+/// Makes cargo build against the old C and C++ libraries of `setup.sh sysroot`, if they are
+/// installed or can be. Returns the target that it has named for that.
+pub(super) fn use_sysroot(cargo: &mut Command) -> Result<Option<String>> {
+    if cfg!(not(target_os = "linux")) {
+        return Ok(None);
+    }
+    let mut setup = crate::cargo::script("scripts/setup.sh sysroot");
+    if !setup.stdout(std::io::stderr()).status()?.success() {
+        eprintln!("warning: the worker is built against the libraries of this machine");
+        return Ok(None);
+    }
+
+    let architecture = std::env::consts::ARCH;
+    let tools = paths::cache_dir()?.join("sysroot/bin");
+    let triple = format!("{architecture}_unknown_linux_gnu");
+    for (variable, tool) in [
+        (format!("CC_{triple}"), "gcc"),
+        (format!("CXX_{triple}"), "g++"),
+        (format!("AR_{triple}"), "ar"),
+        (
+            format!("CARGO_TARGET_{}_LINKER", triple.to_uppercase()),
+            "gcc",
+        ),
+    ] {
+        cargo.env(
+            variable,
+            tools.join(format!("{architecture}-conda-linux-gnu-{tool}")),
+        );
+    }
+    // The target's own directory keeps these libraries apart from those of other builds.
+    let target = format!("{architecture}-unknown-linux-gnu");
+    cargo.args(["--target", &target]);
+    Ok(Some(target))
 }
 
 /// Installs the standard library for the target. A cargo without rustup brings its own.
