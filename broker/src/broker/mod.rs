@@ -46,10 +46,17 @@ pub(crate) fn start(options: &StartOptions) -> ExitCode {
     match run(options, clock) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            print_line(&mut io::stderr(), &format!("thalweg: {error:#}"));
+            print_line(&mut io::stderr(), &format!("thalweg: {}", describe(&error)));
             service_manager::exit_code(&error)
         }
     }
+}
+
+/// The error with its causes. Many errors quote their cause, which is then not repeated.
+fn describe(error: &anyhow::Error) -> String {
+    let mut messages = Vec::from_iter(error.chain().map(ToString::to_string));
+    messages.dedup_by(|cause, outer| outer.ends_with(cause.as_str()));
+    messages.join(": ")
 }
 
 /// If transparent huge pages are always on, a 64 KiB buffer is resident as 2 MiB, but memory use
