@@ -8,7 +8,7 @@ ok() { echo "$(date +%T) ok: $*"; }
 # block PAGE HEADING prints the first code block under a heading.
 block() {
     awk -v title="$2" '/^#+ / { sub(/^#+ /, ""); is_under = $0 == title; next }
-        is_under && /^```/ { if (fences++) exit; next } is_under && fences; END { exit fences != 2 }' "$top/deploy/$1"
+        is_under && /^```/ { if (fences++) exit; next } is_under && fences; END { exit fences != 2 }' "$top/$1"
 }
 
 eventually() {

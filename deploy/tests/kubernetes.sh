@@ -1,8 +1,8 @@
-# Follows deploy/kubernetes.md while a client outside the cluster writes. It runs on the rig's node.
+# Follows docs/kubernetes.md while a client outside the cluster writes. It runs on the rig's node.
 source deploy/tests/common.sh
 cd "$(mktemp -d -p "$HOME")"
 ln -s "$top/deploy" deploy
-follow() { block kubernetes.md "$1" >step.sh && bash -euo pipefail step.sh; }
+follow() { block docs/kubernetes.md "$1" >step.sh && bash -euo pipefail step.sh; }
 thalweg() { kubectl exec -i kafka-2 -- thalweg "$@"; }
 pods() { kubectl get pod kafka-{0,1,2} --output 'jsonpath={..metadata.uid} {..restartCount}'; }
 issue() {
@@ -25,7 +25,7 @@ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=c
 issue first
 follow Secrets
 # The rig is one small machine.
-block kubernetes.md Values | sed 's/{replicas: 1}/{replicas: 1, resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 256Mi}}}/' >kafka.yaml
+block docs/kubernetes.md Values | sed 's/{replicas: 1}/{replicas: 1, resources: {requests: {cpu: 100m, memory: 256Mi}, limits: {memory: 256Mi}}}/' >kafka.yaml
 printf '%s\n' 'requireSeparateHosts: false' 'minReadySeconds: 0' 'resources: {requests: {cpu: 100m}}' >>kafka.yaml
 follow 'Install or upgrade'
 kubectl exec -i deploy/kafka-flow -- thalweg-flow deploy --name total - <<'SQL'

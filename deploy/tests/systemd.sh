@@ -5,7 +5,7 @@ on() { deploy/rigs/systemd.sh on "$1" bash -euo pipefail -c "cd /share; $2"; }
 deploy/rigs/systemd.sh up 3
 cp -r deploy "$RIG_HOME/share"
 # The first start has to return although the other nodes are missing.
-for id in 1 2 3; do on "m$id" "ID=$id; $(block README.md Nodes)"; done
+for id in 1 2 3; do on "m$id" "ID=$id; $(block deploy/README.md Nodes)"; done
 on m3 'thalweg -b m1:9092 cluster health --wait && thalweg -b m1:9092 topic create events && thalweg -b m1:9092 produce events -v one'
 ok "three nodes"
 
@@ -20,7 +20,7 @@ ok "SIGHUP is ignored, and a wrong setting fails the start"
 # A worker that is built from source can use shared libraries that a minimal machine lacks.
 ldd "$RIG_HOME/share/bin/thalweg-flow" | awk '/=> \// { print $3 }' | xargs install -D -t "$RIG_HOME/share/lib"
 on m2 'cp --no-clobber lib/* "/usr/lib/$(uname -m)-linux-gnu"'
-on m2 "$(block README.md 'A worker')"
+on m2 "$(block deploy/README.md 'A worker')"
 on m2 'mkdir -m 777 /tmp/out; echo THALWEG_FLOW_ALLOW_DIRECTORY=/tmp/out >>/etc/thalweg/flow.env; systemctl restart thalweg-flow'
 on m2 'thalweg-flow deploy --name files -' <<'SQL'
 CREATE TABLE events (text STRING) WITH ('connector' = 'kafka', 'topic' = 'events', 'properties.bootstrap.servers' = 'localhost:9092',

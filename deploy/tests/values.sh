@@ -2,7 +2,7 @@
 source deploy/tests/common.sh
 render() { helm install kafka deploy/helm --dry-run=client --set "$1"; }
 
-helm lint --quiet --strict deploy/helm --values <(block kubernetes.md Values)
+helm lint --quiet --strict deploy/helm --values <(block docs/kubernetes.md Values)
 for value in auth.sasl replicaCount persistence.storageClassName tls.secretName workers.environment image.version; do
     refuses "${value#*.}" render "$value=x"
 done

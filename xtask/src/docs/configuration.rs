@@ -10,8 +10,23 @@ use super::settings::{
     EFFECTS, Setting, own_settings, read_table, strings_in_const, topic_settings_in_use,
 };
 
+const KAFKA_MANUAL: &str = "https://kafka.apache.org/44/configuration";
+
+/// The settings in the tables that Kafka lacks start with one of these.
+const OWN_PREFIXES: [&str; 8] = [
+    "confluent.",
+    "log.record.validation",
+    "log.write.caching",
+    "produce.",
+    "record.validation",
+    "thalweg.",
+    "view.",
+    "write.caching",
+];
+
 const INTRODUCTION: &str = "\
-Settings have the names, types, defaults and validation of Apache Kafka 4.4.0. In order of increasing precedence, they come from a properties file (`-f`),
+Settings have the names, types, defaults and validation of Apache Kafka 4.4.0, and each name below links to its description.
+In order of increasing precedence, they come from a properties file (`-f`),
 environment variables (`KAFKA_LISTENERS` for `listeners`; `_` stands for `.`, `__` for `_`, `___` for `-`), `--override KEY=VALUE`, and dynamic configs.
 A setting without effect is still validated, stored and returned by DescribeConfigs. An invalid value or an unsupported security setting stops the start.
 
@@ -26,6 +41,8 @@ As in Java, a comment in a properties file needs its own line, and quotation mar
 | `advertised.listeners=NAME://auto:port` | the same; in a container, clients on the host get `localhost` and this published port |
 | only `listeners=NAME://:port` | the host name if it resolves to this machine, else `localhost`; in a container, as with `auto` |
 | only `listeners=NAME://host:port` | that address |
+
+With port 0 in `listeners`, the node takes a free port, prints it and advertises it, also in place of an advertised port 0.
 
 Clients that reach a container's published port from another machine need an explicit `advertised.listeners`.
 
@@ -79,7 +96,7 @@ fn topic_section(text: &mut String, topics: &[Setting], in_use: &BTreeSet<String
         .filter(|topic| !topic.internal)
         .partition(|topic| in_use.contains(&topic.name));
     for topic in used {
-        write!(text, "- {}", describe(topic))?;
+        write!(text, "- {}", describe(topic, "topic"))?;
         let brokers = Vec::from_iter(synonyms(topic));
         if !brokers.is_empty() {
             write!(text, "; `{}`", brokers.join("`, `"))?;
@@ -107,7 +124,7 @@ fn broker_section(
     for broker in brokers {
         if effective.contains(&broker.name) {
             let mode = modes.entry(&broker.mode_or_synonyms).or_default();
-            mode.insert(describe(broker));
+            mode.insert(describe(broker, "broker"));
         }
     }
     for (mode, settings) in modes {
@@ -147,11 +164,16 @@ fn name_and_default(setting: &Setting) -> String {
     }
 }
 
-/// The setting with its default, and its valid values if they are restricted.
-fn describe(setting: &Setting) -> String {
+/// The setting with its default, and its valid values if they are restricted. One of Kafka's own
+/// links to its description there.
+fn describe(setting: &Setting, kind: &str) -> String {
+    let (name, mut text) = (&setting.name, name_and_default(setting));
+    if !setting.internal && !OWN_PREFIXES.iter().any(|it| name.starts_with(it)) {
+        text = format!("[{text}]({KAFKA_MANUAL}/{kind}-configs/#{kind}configs_{name})");
+    }
     match values(&setting.check).as_str() {
-        "" => name_and_default(setting),
-        values => format!("{} ({values})", name_and_default(setting)),
+        "" => text,
+        values => format!("{text} ({values})"),
     }
 }
 

@@ -1,6 +1,7 @@
 //! `cargo xtask docs`: generates reference pages from the source code, or checks that they are up
 //! to date.
 
+mod alerts;
 mod api_header;
 mod api_versions;
 mod configuration;
@@ -18,6 +19,7 @@ type Page = fn() -> Result<String>;
 
 /// The pages by their paths.
 const PAGES: &[(&str, Page)] = &[
+    ("docs/reference/alerts.md", alerts::page),
     ("docs/reference/api-versions.md", api_versions::page),
     ("docs/reference/configuration.md", configuration::page),
 ];

@@ -14,7 +14,25 @@ const WORDS_MAX: usize = 12_500;
 const INDEX: &str = "docs/README.md";
 
 /// The kinds of code block that hold no shell commands.
-const NOT_COMMANDS: [&str; 5] = ["properties", "python", "sql", "text", "yaml"];
+const NOT_COMMANDS: [&str; 9] = [
+    "go",
+    "java",
+    "js",
+    "properties",
+    "python",
+    "rust",
+    "sql",
+    "text",
+    "yaml",
+];
+
+/// The kinds of block that a script runs, each on one page. The scripts are `test-migration.sh`,
+/// `test-chart.sh` and `test-first-module.sh`.
+const SCRIPTED: [(&str, &str); 3] = [
+    ("sh migration", "docs/from-kafka.md"),
+    ("sh kubernetes", "docs/kubernetes.md"),
+    ("sh module", "docs/own-code.md"),
+];
 
 pub(super) fn check(files: &Tracked) -> Vec<Finding> {
     let pages = Vec::from_iter(files.texts.iter().filter(|file| is_user_page(&file.path)));
@@ -53,14 +71,13 @@ fn is_user_page(path: &str) -> bool {
 /// Finds code blocks that no test runs, and that are not marked `sh no-run`.
 ///
 /// The process tests `manual` of the broker and `guide` of the worker run all unindented `sh`
-/// blocks. `scripts/test-migration.sh` runs the `sh migration` blocks of its page.
+/// blocks.
 fn untested_commands(page: &TextFile) -> Vec<Finding> {
     let lines = page.text.lines().enumerate();
     let fences = lines.filter(|(_, text)| text.trim_start().starts_with("```"));
     let untested = fences.step_by(2).filter(|(_, fence)| {
         let kind = fence.trim_start().trim_start_matches('`');
-        let is_run =
-            *fence == "```sh" || (kind == "sh migration" && page.path == "docs/from-kafka.md");
+        let is_run = *fence == "```sh" || SCRIPTED.contains(&(kind, &page.path));
         !(is_run || kind == "sh no-run" || NOT_COMMANDS.contains(&kind))
     });
     let message = "no test runs this block: make it an unindented `sh` block, or `sh no-run`";

@@ -6,6 +6,7 @@ mod api_headers;
 mod broker_layers;
 mod cycles;
 mod dependencies;
+mod figures;
 mod invariants;
 mod lexer;
 mod links;
@@ -70,6 +71,7 @@ fn findings() -> Result<Vec<Finding>> {
     findings.extend(text::check(&files));
     findings.extend(links::check(&files));
     findings.extend(manual::check(&files));
+    findings.extend(figures::check(&files));
     findings.sort();
     Ok(findings)
 }
