@@ -223,7 +223,7 @@ mod tests {
         ] {
             assert!(check(name).unwrap_err().to_string().contains(name));
         }
-        check_symbols(" 0x0f (RPATH)  Library rpath: [/home/builder/lib]").unwrap_err();
+        check_symbols(" 0x0f (RPATH)  Library rpath: [/opt/lib]").unwrap_err();
         let own = dynamic_sections(&std::env::current_exe().unwrap()).unwrap();
         assert!(own.contains("Name: GLIBC_2."), "{own}");
     }
