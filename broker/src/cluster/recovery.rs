@@ -208,10 +208,10 @@ impl Cluster {
                 .sole_voters
                 .spawn(cluster.request_sole_voters(changes)),
             Action::ReplaceOverruled(replicas) => {
-                tasks.overruled.spawn(cluster.replace_overruled(replicas))
+                tasks.overruled.spawn(cluster.replace_overruled(replicas));
             }
             Action::ReplaceDamaged(replicas) => {
-                tasks.damaged.spawn(cluster.replace_damaged(replicas))
+                tasks.damaged.spawn(cluster.replace_damaged(replicas));
             }
             Action::ProbeVoters => drop(spawn_local(cluster.probe_voters())),
             Action::PollMetadataEnds => drop(spawn_local(cluster.poll_metadata_ends())),

@@ -555,7 +555,7 @@ fn recreated_initial_replica_completes_the_reassignment_to_itself() {
 /// A follower caught up and lost power between two samples, so the ISR check raised a false alarm.
 #[test]
 fn isr_check_accepts_replica_that_catches_up_just_before_crashing() {
-    production(5).reach(&[500_355], &["goes down: PowerLoss"]);
+    production(5).reach(&[500_355, 500_356], &["goes down: PowerLoss"]);
 }
 
 /// The restored node won a term with a node that had been cut off, and served only after a restart.
