@@ -94,6 +94,9 @@ test("maintenance takes the leaders off one broker at a time, and its end gives 
   await confirm("Confirm");
   await shows(STATES, ["up", "maintenance", "up", "up"]);
   assert.equal(await page.locator(LEADERS).nth(1).textContent(), "0");
+  await open("cluster");
+  await page.getByRole("cell", { name: "Maintenance", exact: true }).waitFor();
+  await open("cluster/balance");
   await click("Maintenance", broker(3));
   await click("Confirm", dialog);
   await dialog.getByRole("alert").getByText("Node 2 is in maintenance").waitFor();

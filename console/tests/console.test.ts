@@ -153,6 +153,21 @@ test("a group shows exact offsets, is reset after a preview, and is deleted", as
   await see("No groups yet");
 });
 
+test("the offset of one partition is reset", async () => {
+  await post("topics", { name: "pair", partitions: 2 });
+  for (const partition of [0, 1]) await post("topics/pair/records", { partition, value: "bad" });
+  await post("groups/skipping/reset", { to: "earliest", topic: "pair" });
+  await open("groups/skipping");
+  await click("Reset offsets");
+  await page.getByLabel("Move to").selectOption("offset");
+  await submit("Preview", { Partition: "1", "New offset": "1" });
+  await submit("Reset");
+  await page.getByRole("dialog").waitFor({ state: "hidden" });
+  const group = await broker.send("GET", "/api/v1/groups/skipping");
+  assert.deepEqual(group.match(/"committed_offset":\d+/g), ['"committed_offset":0', '"committed_offset":1']);
+  for (const route of ["groups/skipping", "topics/pair"]) await broker.send("DELETE", `/api/v1/${route}`);
+});
+
 test("a SmartModule is uploaded and used in a view", async () => {
   await open("smartmodules");
   await click("Upload module");

@@ -98,7 +98,8 @@ test("a job is paused, resumed and deleted with its state, and shows its script 
 
 test("a failed job has no lag, leads to its error, and is repaired in the editor", async () => {
   broker.deploy("strict.sql", counter("bad"));
-  await open("jobs");
+  await open("cluster");
+  await page.getByRole("link", { name: "1 failed job" }).click();
   await row("failed").getByText("unknown").waitFor();
   await row("strict").getByRole("link", { name: "failed" }).click();
   await row("failed").getByText(MARKUP).waitFor();

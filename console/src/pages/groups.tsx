@@ -152,11 +152,14 @@ export function Groups(): VNode {
 function Reset({ group, done }: { group: Group; done: () => void }): VNode {
   const [target, setTarget] = useState("earliest");
   const [plan, setPlan] = useState<Planned[]>();
-  const run = async ({ topic, time, offset }: Values): Promise<unknown> => {
+  const run = async ({ topic, partition, time, offset }: Values): Promise<unknown> => {
     if (plan) return request("POST", path`groups/${group.name}/offsets`, { offsets: plan });
     const to = time ? { time: new Date(time).getTime() } : offset ? { offset: BigInt(offset) } : target;
     const body = { to, topic: topic === ALL_TOPICS ? null : topic, dry_run: true };
-    setPlan((await request<{ offsets: Planned[] }>("POST", path`groups/${group.name}/reset`, body)).offsets);
+    const { offsets } = await request<{ offsets: Planned[] }>("POST", path`groups/${group.name}/reset`, body);
+    const chosen = offsets.filter((of) => !partition || of.partition === Number(partition));
+    if (partition && chosen.length === 0) throw new Error(`There is no partition ${partition}.`);
+    setPlan(chosen);
     return false;
   };
   const restart = (): void => {
@@ -190,6 +193,7 @@ function Reset({ group, done }: { group: Group; done: () => void }): VNode {
             name="topic"
             options={[ALL_TOPICS, ...new Set(group.partitions.map((of) => of.topic))]}
           />
+          <Field label="Partition" name="partition" pattern="\d+" placeholder="All partitions" />
           <Choice label="Move to" name="to" options={["earliest", "latest", "time", "offset"]} changed={setTarget} />
           {target === "time" && <Field label="Local time" name="time" type="datetime-local" step="any" required />}
           {target === "offset" && <Field label="New offset" name="offset" pattern="\d+" required />}
