@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use thalweg_log::GroupId;
 use thalweg_model::Tick;
-use thalweg_replica::{Isolation, WaiterId, WatchId};
+use thalweg_replica::{Isolation, WaiterId, WatchId, Watches};
 use tokio::sync::oneshot;
 
 use super::Partitions;
@@ -23,6 +23,11 @@ pub(crate) struct WaitCondition {
 }
 
 impl Partitions {
+    /// Reads or changes the idle partitions of readers.
+    pub(crate) fn with_watches<T>(&self, call: impl FnOnce(&mut Watches) -> T) -> T {
+        self.with_shard(|shard| call(shard.watches()))
+    }
+
     /// Waits until enough bytes are readable, a partition's leader changes or the deadline passes.
     /// The caller then reads again. It must not await anything between its read and this call, or
     /// records that arrive in between are not counted.

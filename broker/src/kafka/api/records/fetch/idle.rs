@@ -35,7 +35,7 @@ impl IdlePartitions {
         Self {
             partitions: Rc::clone(&kafka.partitions),
             cluster: Rc::clone(&kafka.cluster),
-            watch: kafka.partitions.with_shard(|it| it.watches().create()),
+            watch: kafka.partitions.with_watches(Watches::create),
             idle: BTreeMap::new(),
             metadata: kafka.cluster.applied(),
             options: (version, request.isolation_level),
@@ -62,7 +62,7 @@ impl IdlePartitions {
         group: GroupId,
         requested: RequestedPartition,
     ) -> Option<RequestedPartition> {
-        self.with_watches(|it| it.add(self.watch, group));
+        self.partitions.with_watches(|it| it.add(self.watch, group));
         self.idle.insert(group, requested)
     }
 
@@ -103,7 +103,11 @@ impl IdlePartitions {
         if std::mem::replace(&mut self.metadata, metadata) != metadata {
             self.wake_all(active);
         }
-        self.wake(self.with_watches(|it| it.take_changed(self.watch)), active);
+        self.wake(
+            self.partitions
+                .with_watches(|it| it.take_changed(self.watch)),
+            active,
+        );
         active.len() > before
     }
 
@@ -115,7 +119,8 @@ impl IdlePartitions {
         let before = active.len();
         for group in groups {
             if let Some(requested) = self.idle.remove(&group) {
-                self.with_watches(|it| it.remove(self.watch, group));
+                self.partitions
+                    .with_watches(|it| it.remove(self.watch, group));
                 active.push(requested);
             }
         }
@@ -137,15 +142,11 @@ impl IdlePartitions {
         };
         indexes.map(move |index| route.as_ref()?.local_group(index).ok())
     }
-
-    fn with_watches<T>(&self, call: impl FnOnce(&mut Watches) -> T) -> T {
-        self.partitions.with_shard(|shard| call(shard.watches()))
-    }
 }
 
 impl Drop for IdlePartitions {
     fn drop(&mut self) {
-        self.with_watches(|watches| {
+        self.partitions.with_watches(|watches| {
             watches.take_changed(self.watch);
             for group in self.idle.keys() {
                 watches.remove(self.watch, *group);
