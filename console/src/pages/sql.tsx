@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 import type { HttpError, Position } from "../api";
-import { type CatalogTable, loadCatalog } from "../catalog";
+import { type CatalogTable, loadCatalog, TOPICS } from "../catalog";
 import { Catalog } from "../components/catalog";
 import { Deploy } from "../components/deploy";
 import { History, remember } from "../components/history";
