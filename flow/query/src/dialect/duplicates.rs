@@ -45,6 +45,12 @@ pub(super) fn show_original_keys(
         LogicalPlan::Aggregate(it) => (&it.input, it.group_expr.clone(), it.aggr_expr.clone()),
         _ => return Ok(plan),
     };
+    // The schema has a repeated key only once.
+    for at in (0..keys.len()).rev() {
+        if keys[..at].contains(&keys[at]) {
+            keys.remove(at);
+        }
+    }
     let (mut results, count) = (columns(&plan), aggregates.len());
     for (at, key) in keys.iter_mut().enumerate() {
         if !can_repeat_key(key) {

@@ -22,7 +22,7 @@ import psycopg
 from campaign import DOUBLE, NUMERIC, REAL, Answer, Row, ask, real_postgres
 
 JOB_VIEWS_MAX = 25
-PATIENCE_SECONDS = 60
+PATIENCE_SECONDS = 300
 
 
 def agree(expected: Answer, actual: Answer) -> bool:

@@ -27,6 +27,7 @@ SELECT tag, count(*) FROM (SELECT unnest(tags) AS tag FROM orders) t GROUP BY ta
 SELECT name, codes[1] = 'a' AS a, 'bc' = ANY (codes) AS b, waits[1] < waits[2] AS c, waits[1] = waits[2] AS d FROM people;
 SELECT max(w), count(DISTINCT w) FROM (SELECT unnest(waits) AS w FROM people) x;
 SELECT max(l), (SELECT count(DISTINCT m) FROM (SELECT unnest(array_agg(mail)) AS m FROM people) y) AS n FROM (SELECT unnest(array_agg(level)) AS l FROM orders) x;
+SELECT who FROM orders GROUP BY who, who;
 SELECT DISTINCT ON (who) WHO, id, price FROM orders ORDER BY who, made DESC, id;
 SELECT DISTINCT upper(o.who) FROM orders o ORDER BY upper(o.who) OFFSET 1;
 SELECT who, string_agg(id::text, ',' ORDER BY made DESC, id) AS a, array_agg(quantity ORDER BY level, id) FILTER (WHERE id > 1) AS b FROM orders GROUP BY who;
