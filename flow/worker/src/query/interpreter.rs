@@ -7,12 +7,12 @@ use flow_model::{Value, Zone};
 use flow_plan::{Plan, Position};
 use flow_query::{Batches, Engine, Error, RecordBatch};
 use flow_runtime::catalog::Rights;
-use flow_sql::{Command, Outcome, Session, SqlError};
+use flow_sql::{Command, Outcome, Session};
 use flow_state::names::jobs_topic;
 use futures::{StreamExt, stream};
 
-use super::changes::needs::{self, Needs};
-use super::changes::{Changes, Message, Origin};
+use super::changes::needs::Needs;
+use super::changes::{Changes, Failure, Message, Origin};
 use super::declared;
 use super::session::SessionThread;
 use super::streaming::{self, StreamingQuery};
@@ -39,36 +39,6 @@ pub(super) trait Entrance: Send {
     /// Decides on a change of a user who has no credentials here.
     fn authorize(&mut self, _needs: Needs) -> impl Future<Output = Result<(), String>> + Send {
         async { Err("only the console authorizes statements".to_owned()) }
-    }
-}
-
-/// Why a statement has failed.
-pub(super) enum Failure {
-    Planning(SqlError),
-    Running(Error),
-}
-
-impl From<SqlError> for Failure {
-    fn from(error: SqlError) -> Self {
-        Self::Planning(error)
-    }
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        Self::Running(error)
-    }
-}
-
-impl From<flow_state::Error> for Failure {
-    fn from(error: flow_state::Error) -> Self {
-        let cause = error.to_string();
-        Self::Running(
-            match cause.starts_with(needs::REFUSAL) || is_denial(&cause) {
-                true => Error::denied(cause),
-                false => Error::invalid(cause),
-            },
-        )
     }
 }
 

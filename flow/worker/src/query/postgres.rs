@@ -11,8 +11,8 @@ use flow_sql::Outcome;
 use tokio::sync::Mutex;
 
 use super::catalog::ClusterCatalog;
-use super::changes::{Changes, Origin};
-use super::interpreter::{Entrance, Failure, Interpreter, Reply};
+use super::changes::{Changes, Failure, Origin};
+use super::interpreter::{Entrance, Interpreter, Reply};
 use super::streaming;
 
 const UTC: &str = "UTC";

@@ -16,8 +16,8 @@ use rustyline::error::ReadlineError;
 use rustyline::{Behavior, Config, DefaultEditor};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::changes::{Changes, Origin};
-use super::interpreter::{Entrance, Failure, Interpreter, Output, Reply, Statements};
+use super::changes::{Changes, Failure, Origin};
+use super::interpreter::{Entrance, Interpreter, Output, Reply, Statements};
 use super::streaming::StreamingQuery;
 use super::{QueryMemory, QueryThreads};
 

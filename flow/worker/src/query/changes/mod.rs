@@ -6,6 +6,7 @@ mod confine;
 mod create;
 mod deploy;
 mod drop;
+mod failure;
 mod insert;
 mod modify;
 pub(super) mod needs;
@@ -24,8 +25,8 @@ use flow_state::{Error, Result};
 use tokio::sync::{mpsc, oneshot};
 
 use super::catalog::ClusterCatalog;
-use super::interpreter::Failure;
 use crate::fleet::registry::Registry;
+pub(super) use failure::Failure;
 use needs::Needs;
 
 /// Where a statement comes from, which decides what it may use.

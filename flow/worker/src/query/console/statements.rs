@@ -14,8 +14,8 @@ use super::protocol::Caller;
 use super::{Console, located, problem};
 use crate::query::catalog::Restricted;
 use crate::query::changes::needs::Needs;
-use crate::query::changes::{Changes, Origin};
-use crate::query::interpreter::{Entrance, Failure, Interpreter, Reply, Statements};
+use crate::query::changes::{Changes, Failure, Origin};
+use crate::query::interpreter::{Entrance, Interpreter, Reply, Statements};
 
 const STATEMENTS_MAX: usize = 50;
 /// Of all results of a request. They pass through a topic, and end in a browser.

@@ -1,0 +1,37 @@
+//! The error of a statement, from its planning or from its run.
+
+use flow_query::Error;
+use flow_sql::SqlError;
+
+use super::needs;
+use crate::fleet::registry::is_denial;
+
+/// Why a statement has failed.
+pub(in crate::query) enum Failure {
+    Planning(SqlError),
+    Running(Error),
+}
+
+impl From<SqlError> for Failure {
+    fn from(error: SqlError) -> Self {
+        Self::Planning(error)
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Running(error)
+    }
+}
+
+impl From<flow_state::Error> for Failure {
+    fn from(error: flow_state::Error) -> Self {
+        let cause = error.to_string();
+        Self::Running(
+            match cause.starts_with(needs::REFUSAL) || is_denial(&cause) {
+                true => Error::denied(cause),
+                false => Error::invalid(cause),
+            },
+        )
+    }
+}
