@@ -58,6 +58,7 @@ impl Change {
         let sink = &job.plan.sinks[0].table;
         let topic = sink.options.get("topic").filter(|_| !rows.is_declared);
         let needs = topic.map(|it| Needs::of("Insert", &sink.name).topic(&[Operation::Write], it));
+        let topic = topic.map(str::to_owned);
         let table = self.shared.cached.turns.of_table(&sink.name);
         let _turn = table.read().await;
         let running = RunningJob::start(job.in_cluster(cluster), self.shared.environment.clone())?;
@@ -72,7 +73,12 @@ impl Change {
                 }
                 Err(error.into())
             }
-            None => Ok(format!("INSERT 0 {}", rows.count)),
+            None => {
+                if let Some(topic) = &topic {
+                    self.await_own_writes(topic).await;
+                }
+                Ok(format!("INSERT 0 {}", rows.count))
+            }
         }
     }
 }

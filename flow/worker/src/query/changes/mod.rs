@@ -13,6 +13,7 @@ pub(super) mod needs;
 pub(super) mod own_topics;
 mod usage;
 mod view;
+mod visibility;
 
 use std::sync::Arc;
 

@@ -61,6 +61,7 @@ impl Change {
         let lock = self.shared.cached.turns.of_table(&name);
         let _turn = lock.write().await;
         let table = self.keyed_table(verb, &schema, &name).await?;
+        self.await_earlier_writes(&name).await?;
         // The query must know each column that the new records will have.
         self.shared.cached.expire();
 
@@ -93,6 +94,7 @@ impl Change {
             }
         }
         self.send(sink).await?;
+        self.await_own_writes(&name).await;
         Ok(format!("{verb} {}", keys.len()))
     }
 

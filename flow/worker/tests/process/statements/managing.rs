@@ -1,6 +1,11 @@
 //! `UPDATE`, `DELETE`, `ADD COLUMN`, plain views and metadata columns, beyond what each entrance is
 //! tested with.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use thalweg_client::Producer;
+
 use super::{Cluster, PAYMENTS, REVENUE};
 use crate::broker::{batches, record};
 use crate::connectors::postgres::Connection;
@@ -72,6 +77,31 @@ fn concurrent_updates_with_parameters_all_count() {
         .runtime
         .block_on(futures::future::join_all((0..4).map(client)));
     assert_eq!(cluster.psql("SELECT n FROM t").succeeds(), "24\n");
+}
+
+#[test]
+fn an_update_waits_for_acknowledged_rows_that_queries_do_not_see_yet() {
+    let cluster = Cluster::start("num.partitions=1");
+    let (runtime, client) = (&cluster.broker.runtime, Arc::clone(&cluster.broker.client));
+    cluster
+        .psql("CREATE TABLE t (id INT PRIMARY KEY, n INT) WITH ('value.format' = 'json')")
+        .succeeds();
+    let opening = Producer::transactional(client, "other", Duration::from_secs(600));
+    let mut producer = runtime.block_on(opening).unwrap();
+    let mut row = record(r#"{"id":2,"n":0}"#);
+    row.key = Some(br#"{"id":2}"#);
+    runtime
+        .block_on(producer.send(batches("t", 0, [row])))
+        .unwrap();
+    cluster.psql("INSERT INTO t VALUES (1, 1)").succeeds();
+
+    let update = cluster.psql("UPDATE t SET n = n + 1");
+    for _ in 0..5 {
+        assert_eq!(cluster.psql("SELECT * FROM t").succeeds(), "");
+    }
+    runtime.block_on(producer.abort()).unwrap();
+    assert_eq!(update.succeeds(), "UPDATE 1\n");
+    cluster.becomes("SELECT * FROM t", "1|2\n");
 }
 
 #[test]
