@@ -165,11 +165,13 @@ impl Planner<'_> {
         let imported = self.cluster.imported.clone();
         typed.cluster.imported.retain(|_, it| !may_wrap_rows(it));
         typed.cluster.prefers_typed = true;
+        // A field without its ROW must not turn a stored view's events into rows.
+        let needs_rows = for_records.is_ok() && !self.cluster.views.is_empty();
         match (typed.execute_once(statement, position), for_records) {
-            (Ok(()), _) => {
+            (for_rows, _) if for_rows.is_ok() || needs_rows => {
                 (typed.cluster.imported, typed.cluster.prefers_typed) = (imported, false);
                 *self = typed;
-                Ok(())
+                for_rows
             }
             (Err(mut for_rows), Err(for_records)) if for_rows.message != for_records.message => {
                 for_rows.message += &format!(
@@ -178,8 +180,39 @@ impl Planner<'_> {
                 );
                 Err(for_rows)
             }
-            (Err(_), for_records) => for_records,
+            (_, for_records) => for_records,
         }
+    }
+
+    /// Fails if a stored view would read the rows inside a topic's records, because this statement
+    /// does, although a query of that view reads the records.
+    pub(super) fn check_view_keeps_meaning(&self, name: &Name, text: &str) -> Result {
+        let (Some(catalog), true) = (&self.cluster.catalog, self.cluster.prefers_typed) else {
+            return Ok(());
+        };
+        let mut alone = self.clone();
+        alone.cluster.imported.clear();
+        (alone.cluster.prefers_typed, alone.cluster.has_bare_field) = (false, false);
+        if alone.plan_view(name, text).is_err() || alone.cluster.has_bare_field {
+            return Ok(());
+        }
+        for (path, definition) in &alone.cluster.imported {
+            let topic = path.table();
+            if may_wrap_rows(definition)
+                && catalog
+                    .table(Some(TYPED_SCHEMA), topic, Access::Read)
+                    .at(name.position)?
+                    .is_some()
+            {
+                return fail(
+                    name.position,
+                    format!(
+                        "it reads the events of `{topic}`, but this statement needs rows; write {TYPED_SCHEMA}.\"{topic}\" in the view"
+                    ),
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Parses a statement, and sets the rules for it.

@@ -22,7 +22,9 @@ impl Planner<'_> {
             take(&mut self.namespaces),
         );
         self.cluster.view_depth += 1;
-        let planned = self.plan_view(name, &text);
+        let planned = self
+            .check_view_keeps_meaning(name, &text)
+            .and_then(|()| self.plan_view(name, &text));
         self.cluster.view_depth -= 1;
         (self.catalog, self.with, self.namespaces) = names;
         Some(planned.or_else(|error| {
@@ -33,7 +35,7 @@ impl Planner<'_> {
         }))
     }
 
-    fn plan_view(&mut self, name: &Name, text: &str) -> Result<usize> {
+    pub(super) fn plan_view(&mut self, name: &Name, text: &str) -> Result<usize> {
         let mut parser = parse::statements(text)?.pop().unwrap_or_default();
         if self.cluster.view_depth > DEPTH_MAX {
             return fail(

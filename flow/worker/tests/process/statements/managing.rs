@@ -178,3 +178,26 @@ fn the_metadata_of_a_captured_row_is_that_of_its_last_event() {
     send(2, "u", 5);
     cluster.becomes(&format!("{query}; SELECT * FROM m"), "2|6\n2|6\n");
 }
+
+#[test]
+fn a_job_does_not_take_the_events_of_a_plain_view_for_rows() {
+    let cluster = Cluster::start("");
+    cluster.broker.create("t", 1);
+    for (op, v) in [("c", 1), ("u", 5)] {
+        let value = format!(r#"{{"op":"{op}","before":null,"after":{{"id":1,"v":{v}}}}}"#);
+        let mut event = record(&value);
+        event.key = Some(br#"{"id":1}"#);
+        cluster.broker.send(batches("t", 0, [event]));
+    }
+    cluster.psql("CREATE VIEW whole AS SELECT * FROM t; CREATE VIEW counted AS SELECT count(*) AS n FROM t").succeeds();
+    let create = |query: &str| cluster.psql(&format!("CREATE MATERIALIZED VIEW m AS {query}"));
+    let sum = "SELECT sum(v) AS total FROM whole";
+    for query in [sum, "SELECT n, v FROM counted, t"] {
+        create(query).fails_with(r#"write typed."t" in the view"#);
+    }
+    cluster
+        .psql(r#"CREATE OR REPLACE VIEW whole AS SELECT * FROM typed."t""#)
+        .succeeds();
+    create(sum).succeeds();
+    cluster.becomes("SELECT * FROM m", "5\n");
+}
