@@ -67,6 +67,16 @@ fn a_schema_gives_types_and_a_key_for_updates_and_deletions() {
 }
 
 #[test]
+fn a_view_compares_with_exactly_the_given_time() {
+    let workspace = Workspace::new(
+        "SELECT id FROM items WHERE due::date = current_date AND _timestamp <= now()",
+    );
+    workspace.write("in.csv", "id,due\n1,2025-01-30\n2,2025-01-31\n");
+    let test = workspace.flow("test job.sql -i items=in.csv --now 2025-01-31");
+    assert_eq!(test.succeeds(), "query: {\"id\":2}\n");
+}
+
+#[test]
 fn files_replace_connectors_and_the_end_of_input_closes_windows() {
     let workspace = Workspace::new(
         "CREATE TABLE clicks (id INT, ts TIMESTAMP(3), p AS PROCTIME(), WATERMARK FOR ts AS ts) WITH ('connector' = 'kafka', 'topic' = 'c', 'format' = 'json');

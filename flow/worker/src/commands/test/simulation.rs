@@ -53,6 +53,8 @@ pub(super) struct Simulation {
     pub(super) engine: Engine,
     store: Arc<LocalStore>,
     now_ms: i64,
+    /// The time that the engine is told. Its comparisons with `now()` use the millisecond before that.
+    engine_ms: i64,
     /// The number of rows that each source has got.
     offsets: Vec<i64>,
     tables: BTreeMap<String, Contents>,
@@ -67,7 +69,12 @@ impl Simulation {
         );
         let mut engine = Engine::new(Arc::clone(&plan), store.clone(), 1, 0)?;
         (0..plan.sources.len()).for_each(|it| engine.set_partition(it, "", Activity::Active));
+        let follows_clock = plan
+            .nodes
+            .iter()
+            .any(|it| matches!(&it.operator, Operator::Keyed { logic, .. } if logic.is_during()));
         Ok(Self {
+            engine_ms: now_ms + i64::from(follows_clock),
             _processes: job.operators.start(&mut engine, &plan, store.clone())?,
             offsets: vec![0; plan.sources.len()],
             tables: BTreeMap::new(),
@@ -97,7 +104,7 @@ impl Simulation {
             }
             self.offsets[source] += 1;
         }
-        Ok(self.engine.push(source, "", rows, self.now_ms)?)
+        Ok(self.engine.push(source, "", rows, self.engine_ms)?)
     }
 
     /// Ends a commit, and takes what the job writes through the statements that read it.
@@ -106,10 +113,10 @@ impl Simulation {
         for _ in 0..ROUNDS_MAX {
             self.engine.end_watermark_periods();
             self.store
-                .write(self.engine.finish_epoch(self.now_ms)?.iter(), None)?;
+                .write(self.engine.finish_epoch(self.engine_ms)?.iter(), None)?;
             let mut is_busy = self.engine.is_releasing();
             while self.engine.is_releasing() {
-                self.engine.resume(self.now_ms)?;
+                self.engine.resume(self.engine_ms)?;
             }
             for (index, sink) in plan.sinks.iter().enumerate() {
                 let rows = self.engine.take_output(index);
