@@ -94,7 +94,7 @@ impl Test {
     }
 
     /// Returns the first millisecond with another result. It depends only on the row, so that a
-    /// retraction gets the same one.
+    /// retraction gets the same one. A later error, such as an overflow in 2038, is no result.
     fn change(&self, row: &mut [Value], context: &mut Context) -> Option<i64> {
         let guess = self.hint.map_or(0, |(column, delay)| {
             row[column].as_timestamp().millis.saturating_add(delay)
@@ -110,6 +110,7 @@ impl Test {
         let (first, mut low, mut high) = (holds(0), 0, END_MS);
         let guess = guess.clamp(0, END_MS);
         let mut guesses = [guess, guess - 1, guess + 1, END_MS - 1].into_iter();
+        let mut next = None;
         while high - low > 1 {
             let middle = low.midpoint(high);
             // A date changes on the hour in most zones.
@@ -122,13 +123,14 @@ impl Test {
                 .chain([usual])
                 .find(|it| low < *it && *it < high)
                 .unwrap_or(middle);
-            *(if holds(time) == first {
-                &mut low
+            let result = holds(time);
+            if result == first {
+                low = time;
             } else {
-                &mut high
-            }) = time;
+                (high, next) = (time, result);
+            }
         }
-        (high < END_MS).then_some(high)
+        next.and(Some(high))
     }
 }
 

@@ -237,7 +237,11 @@ fn commit(plan: &Arc<Plan>, store: &Arc<Memory>, rows: Vec<Row>, now: i64) -> Ve
 #[test]
 fn rows_enter_and_leave_a_view_as_time_passes_and_leave_no_state() {
     type Holds = fn(i64, i64) -> bool;
-    let conditions: [(&str, Holds); 5] = [
+    let conditions: [(&str, Holds); 6] = [
+        (
+            "extract(epoch FROM made) - 2000000000 > extract(epoch FROM now())::int",
+            |_, _| false,
+        ),
         ("made > now() - interval '1 hour'", |made, now| {
             made > now - HOUR_MS
         }),
