@@ -40,7 +40,11 @@ impl Change {
         let mut table = record.table.as_ref().ok_or_else(unknown)?.to_table(name)?;
 
         for (field, if_missing) in new.columns {
-            if table.columns.iter().any(|it| it.name == field.name) {
+            if table
+                .columns
+                .iter()
+                .any(|it| it.name.eq_ignore_ascii_case(&field.name))
+            {
                 self.skip_if(
                     if_missing,
                     format!("column `{}` of `{name}` exists", field.name),

@@ -82,6 +82,9 @@ INSERT INTO priced VALUES (1)
 DELETE FROM stock RETURNING id
 -- error: RETURNING is not supported
 
+ALTER TABLE stock ADD Note TEXT
+-- error: of `stock` exists
+
 ALTER TABLE stock DROP COLUMN note
 -- error: ALTER TABLE … DROP is not supported
 
