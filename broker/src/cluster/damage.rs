@@ -40,9 +40,12 @@ pub(super) async fn replace_damaged(cluster: Rc<Cluster>) {
             );
             cluster.partitions.schedule_cleanup();
         }
+        // Without a leader, a reported replica waits for its partner, which may never vote.
+        let is_waiting = report.is_none() || led.is_empty();
         if let Some(report) = report {
             cluster.on_recovery_event(Event::Damaged { report, led });
-        } else if deadline.take_if(|at| *at <= Instant::now()).is_some() {
+        }
+        if is_waiting && deadline.take_if(|at| *at <= Instant::now()).is_some() {
             report_irreplaceable(&cluster);
         }
         sleep(MAINTENANCE_INTERVAL).await;
@@ -59,7 +62,7 @@ fn report_irreplaceable(cluster: &Cluster) {
     });
     for (cause, holds_journal) in damaged {
         let reason = format!(
-            "{cause}, and no other replica leads the partition: restore the files and restart, run `thalweg cluster elect --unclean`, or delete the topic"
+            "{cause}, and no other replica leads the partition: start its other nodes if they are down. Otherwise restore the files and restart, run `thalweg cluster elect --unclean`, or delete the topic"
         );
         tracing::error!("{reason}");
         if holds_journal {
