@@ -16,7 +16,6 @@ use super::changes::{Changes, Failure, Message, Origin};
 use super::declared;
 use super::session::SessionThread;
 use super::streaming::{self, StreamingQuery};
-use crate::fleet::registry::is_denial;
 
 /// The statements of a script, each with its position.
 pub(super) type Statements = Arc<[(Position, String)]>;
