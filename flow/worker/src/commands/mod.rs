@@ -33,6 +33,7 @@ pub fn main() -> ExitCode {
         return exit_code;
     }
     flow_state::raise_open_files_limit();
+    #[cfg(feature = "query")]
     flow_runtime::catalog::set_dialect(&flow_query::Postgres);
     match execute(Cli::parse()) {
         Ok(()) | Err(Error::Stopped) => ExitCode::SUCCESS,
