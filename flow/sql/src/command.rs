@@ -53,6 +53,8 @@ pub struct NewView {
     pub columns: Vec<String>,
     pub query: String,
     pub reads_tables: bool,
+    /// Whether it names a topic that can mean its records or the rows inside them.
+    pub is_ambiguous: bool,
     pub if_missing: bool,
     pub replaces: bool,
 }
@@ -349,10 +351,12 @@ impl Session<'_> {
             && name.qualifiers.is_empty()
             && self.declared_table(&mut whole).is_none();
         Ok(is_stored.then(|| {
+            let tables = parser.table_names();
             Command::CreateView(NewView {
                 name: name.text,
                 columns: columns.into_iter().map(|it| it.text).collect(),
-                reads_tables: !parser.table_names().is_empty(),
+                reads_tables: !tables.is_empty(),
+                is_ambiguous: tables.iter().any(|it| self.planner.has_two_meanings(it)),
                 query: Lines::new(text)
                     .rest(parser.position())
                     .trim_end()

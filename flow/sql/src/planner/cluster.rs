@@ -184,6 +184,17 @@ impl Planner<'_> {
         }
     }
 
+    /// Whether each statement decides if this name means a topic's records or the rows inside them.
+    pub(crate) fn has_two_meanings(&self, name: &Name) -> bool {
+        let find = |schema| {
+            let catalog = self.cluster.catalog.as_ref()?;
+            catalog.table(schema, &name.text, Access::Read).ok()?
+        };
+        name.qualifiers.is_empty()
+            && find(None).is_some_and(|it| it.contains(crate::ROW_PER_RECORD))
+            && find(Some(TYPED_SCHEMA)).is_some()
+    }
+
     /// Fails if a stored view would read the rows inside a topic's records, because this statement
     /// does, although a query of that view reads the records.
     pub(super) fn check_view_keeps_meaning(&self, name: &Name, text: &str) -> Result {

@@ -191,6 +191,10 @@ impl Interpreter {
             true => Error::unsupported(
                 "its query needs a stream, so only CREATE MATERIALIZED VIEW can store it",
             ),
+            // A declared view leaves that choice to each statement that reads it.
+            false if view.is_ambiguous && !self.client.origin.is_postgres() => Error::unsupported(
+                "its topic has records with rows inside; to store it, write topics.NAME or typed.NAME",
+            ),
             false => match self.apply(command, entrance).await {
                 Err(Failure::Running(error)) if error.is_denial() && may_lack_rights => error,
                 other => return other,
