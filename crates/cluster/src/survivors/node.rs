@@ -99,8 +99,8 @@ impl<D: Disk> StoppedNode<D> {
             || self.exceeds(other, partition, |own| own.log_end) && is_rolled_back()
     }
 
-    /// Whether `other` lacks one of this node's records below `end`. Logs that have one epoch at an
-    /// offset are equal up to it, so the last record decides.
+    /// Whether `other` lacks one of this node's records below `end`, and has not deleted it. Logs
+    /// that have one epoch at an offset are equal up to it, so the last record decides.
     pub(super) fn exceeds(
         &self,
         other: &Self,
@@ -115,12 +115,18 @@ impl<D: Disk> StoppedNode<D> {
             return false;
         };
         let end = end(&own);
-        if end <= own.log_start.max(theirs.log_start) {
+        if end <= own.log_start {
             return false;
         }
         let last = Offset::new(end.cast_signed() - 1);
-        end > theirs.log_end
-            || self.shard.epoch_of_record(group, last)
-                != other.shard.epoch_of_record(other_group, last)
+        let epoch = self.shard.epoch_of_record(group, last);
+        let their_epoch = |offset| other.shard.epoch_of_record(other_group, offset);
+        if end <= theirs.log_start {
+            // Epochs only rise, so `other` cannot have deleted a record with a later epoch than its
+            // first one.
+            let first = their_epoch(Offset::new(theirs.log_start.cast_signed()));
+            return first.is_some() && epoch > first;
+        }
+        end > theirs.log_end || epoch != their_epoch(last)
     }
 }
