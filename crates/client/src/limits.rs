@@ -52,5 +52,7 @@ pub(crate) const PRODUCE_REQUEST_BYTES: usize = 4 << 20;
 
 /// How long a broker may hold a fetch when there are no records.
 pub(crate) const FETCH_WAIT_MS: i32 = 500;
+/// The longest wait of a fetch whose partitions have long been idle.
+pub(crate) const FETCH_WAIT_IDLE_MS: i32 = 5000;
 /// The same for partitions that were resumed while the broker holds another fetch.
 pub(crate) const FETCH_WAIT_SHORT_MS: i32 = 10;

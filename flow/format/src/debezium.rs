@@ -115,9 +115,14 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    pub(crate) fn new(settings: &Settings, fields: &[Field], need: Need, remark: &Remark) -> Self {
+    pub(crate) fn new(
+        settings: &Settings,
+        fields: &[Field],
+        [before, after]: [&Need; 2],
+        remark: &Remark,
+    ) -> Self {
         let mut fields = envelope(fields);
-        let mut needs = vec![need.clone(), need, Need::All];
+        let mut needs = vec![before.clone(), after.clone(), Need::All];
         let wants = |is_wanted: fn(&Metadata) -> bool| settings.metadata.iter().any(is_wanted);
         if wants(|metadata| !matches!(metadata, Metadata::Schema)) {
             fields.extend([

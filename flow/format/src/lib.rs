@@ -361,6 +361,36 @@ impl Format {
 
     /// A decoder that may leave NULL what `needs`, one for each field, does not ask for.
     pub fn decoder(&self, needs: Vec<Need>) -> Decoder {
+        self.decoder_with(needs, None)
+    }
+
+    /// If this is one of Debezium's formats, returns a decoder that reads only the primary key of an
+    /// old row.
+    #[doc(hidden)]
+    pub fn decoder_of_new_rows(&self, needs: Vec<Need>) -> Option<Decoder> {
+        let of_key = |(field, need): (&Field, &Need)| match self.primary_key.contains(&field.name) {
+            true => need.clone(),
+            false => Need::Nothing,
+        };
+        let old_need = Need::Fields(self.fields.iter().zip(&needs).map(of_key).collect());
+        let is_debezium =
+            self.changelog() == Changelog::Retract && !matches!(self.syntax, Syntax::Binlog(_));
+        is_debezium.then(|| self.decoder_with(needs, Some(&old_need)))
+    }
+
+    /// If this is `json-strict`, returns a decoder into columns with room for this many rows.
+    #[doc(hidden)]
+    pub fn column_decoder(&self, needs: Vec<Need>, rows: usize) -> Option<json::ColumnDecoder> {
+        match &self.syntax {
+            Syntax::StrictJson(json) if !json.has_schema_id => {
+                let reader = json.reader(&self.fields, &Need::Fields(needs));
+                Some(json::ColumnDecoder::new(reader, rows))
+            }
+            _ => None,
+        }
+    }
+
+    fn decoder_with(&self, needs: Vec<Need>, old_need: Option<&Need>) -> Decoder {
         let (need, remark) = (Need::Fields(needs), Remark::default());
         let (decode, skips_bad_records): (Box<dyn Decode>, _) = match &self.syntax {
             Syntax::Json(settings) => (
@@ -380,7 +410,7 @@ impl Format {
                 let changes = Box::new(debezium::Reader::new(
                     settings,
                     &self.fields,
-                    need.clone(),
+                    [old_need.unwrap_or(&need), &need],
                     &remark,
                 ));
                 let notes = SourceNotes::new(
@@ -407,7 +437,10 @@ impl Format {
             Syntax::Avro(avro) => (avro.clone(), false),
             Syntax::Parquet(it) => (Box::new(it.clone()), false),
             Syntax::Protobuf(it) => (Box::new(it.clone()), it.conversion.ignores_errors),
-            Syntax::ConfluentAvro(it) => (Box::new(Arc::clone(it)), false),
+            Syntax::ConfluentAvro(it) => {
+                let narrowed = old_need.map(|need| Arc::new(it.with_old_rows(&self.fields, need)));
+                (Box::new(narrowed.unwrap_or_else(|| Arc::clone(it))), false)
+            }
             Syntax::ConfluentProtobuf(it) => {
                 (Box::new(Arc::clone(it)), it.conversion.ignores_errors)
             }
@@ -415,7 +448,7 @@ impl Format {
         let decode = match self.changelog() {
             Changelog::Retract => Box::new(debezium::OldRows {
                 changes: decode,
-                are_optional: !self.primary_key.is_empty(),
+                are_optional: !self.primary_key.is_empty() || old_need.is_some(),
             }),
             Changelog::Append | Changelog::Upsert => decode,
         };

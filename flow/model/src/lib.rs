@@ -3,6 +3,8 @@
 #[doc(hidden)]
 pub mod aggregation;
 pub mod codec;
+#[doc(hidden)]
+pub mod column;
 mod data_type;
 pub mod decimal;
 #[doc(hidden)]

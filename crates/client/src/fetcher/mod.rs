@@ -19,7 +19,9 @@ pub use epochs::LeaderEpochs;
 use fetched::BatchHeaders;
 pub use fetched::Fetched;
 
-use crate::limits::{FETCH_WAIT_MS, FETCH_WAIT_SHORT_MS, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
+use crate::limits::{
+    FETCH_WAIT_IDLE_MS, FETCH_WAIT_MS, FETCH_WAIT_SHORT_MS, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN,
+};
 use crate::partition::by_topic;
 use crate::{Client, ClientError, Connection, TopicPartition, check, is_same_topic};
 use validation::{EpochEnds, Verdict};
@@ -144,6 +146,8 @@ pub struct Fetcher {
     /// Kept for the next poll when another partition of the same response failed.
     ready: Vec<Fetched>,
     waits_without_records: bool,
+    /// When it has last returned anything, if it waits longer while it is idle.
+    active_at: Option<Instant>,
 }
 
 impl Fetcher {
@@ -159,6 +163,7 @@ impl Fetcher {
             responses: 0,
             ready: Vec::new(),
             waits_without_records: false,
+            active_at: None,
         }
     }
 
@@ -167,6 +172,25 @@ impl Fetcher {
     /// memory.
     pub fn wait_without_records(&mut self) {
         self.waits_without_records = true;
+    }
+
+    /// Lets a request wait for a quarter of the time that all partitions have been idle. A new record
+    /// ends that wait, but a seek does not.
+    #[doc(hidden)]
+    pub fn wait_longer_while_idle(&mut self) {
+        self.active_at = Some(Instant::now());
+    }
+
+    fn long_wait_ms(&self) -> i32 {
+        // A partition that joins later is polled briefly until the long request has ended.
+        let is_waiting = |it: &Position| !it.is_paused && it.failing_since.is_none();
+        let idle_since = self
+            .active_at
+            .filter(|_| self.positions.values().all(is_waiting));
+        let wait_ms = idle_since.map_or(0, |at| at.elapsed().as_millis() / 4);
+        i32::try_from(wait_ms)
+            .unwrap_or(i32::MAX)
+            .clamp(FETCH_WAIT_MS, FETCH_WAIT_IDLE_MS)
     }
 
     /// Sets the position of a partition, and assigns it if it is new.
@@ -241,6 +265,7 @@ impl Fetcher {
             }
         }
 
+        self.active_at = self.active_at.map(|_| Instant::now());
         Ok(std::mem::take(&mut self.ready))
     }
 
@@ -311,9 +336,10 @@ impl Fetcher {
     }
 
     fn send(&mut self, leader: i32, requested: Vec<Requested>) {
+        let long_wait_ms = self.long_wait_ms();
         let slots = self.leaders.entry(leader).or_default();
         let (slot, mut max_wait_ms) = match (slots[0].is_busy, slots[1].is_busy) {
-            (false, false) => (0, FETCH_WAIT_MS),
+            (false, false) => (0, long_wait_ms),
             (true, false) => (1, FETCH_WAIT_SHORT_MS),
             // Waiting for the short poll brings all partitions back into one request.
             (_, true) => return,

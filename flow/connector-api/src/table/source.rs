@@ -202,6 +202,12 @@ pub trait Source {
         Vec::new()
     }
 
+    /// Returns the offset of the record that the last read has failed to decode.
+    #[doc(hidden)]
+    fn bad_offset(&self) -> Option<i64> {
+        None
+    }
+
     /// Asks it to emit at most so many rows at once.
     fn limit_chunks(&mut self, _rows: usize) {}
     /// Whether all partitions have reached those offsets.

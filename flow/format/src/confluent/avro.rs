@@ -5,7 +5,7 @@ use std::sync::Arc;
 use apache_avro::Schema;
 use apache_avro::schema::{Names, ResolvedSchema};
 use apache_avro::writer::datum::GenericDatumWriter;
-use flow_model::{DataType, Field, Kind, Options, Row, Value};
+use flow_model::{DataType, Field, Kind, Need, Options, Row, Value};
 
 use super::avro_read::Resolution;
 use super::avro_write::to_datum;
@@ -14,7 +14,7 @@ use super::{Binding, Framing, Registered, registry_option, setup_error};
 use crate::{Decode, Encode, RecordError, avro, debezium};
 
 /// A schema, with the named types in it and in its references.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Parsed {
     pub(crate) root: Schema,
     pub(super) references: Vec<Schema>,
@@ -116,6 +116,25 @@ impl ConfluentAvro {
             row_type: DataType::Row(fields.into()),
             is_debezium: false,
             own: Err("keys are only read".to_owned()),
+        }
+    }
+
+    /// Returns a reader of changes to these columns that converts only what `need` asks of an old row.
+    pub(crate) fn with_old_rows(&self, columns: &[Field], need: &Need) -> Self {
+        // No writer has a field without a name, so such a column is NULL.
+        let old = columns
+            .iter()
+            .enumerate()
+            .map(|(at, it)| match need.field(at).any() {
+                true => it.clone(),
+                false => Field::new("", DataType::Null),
+            });
+        let mut envelope = debezium::envelope(columns);
+        envelope[0].data_type = DataType::Row(old.collect());
+        Self {
+            is_debezium: true,
+            own: self.own.clone(),
+            ..self.for_keys(envelope)
         }
     }
 

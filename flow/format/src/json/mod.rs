@@ -1,6 +1,7 @@
 //! The `json` format. It has its own reader and writer because Flink converts and fails field by field, and because
 //! fields that a job does not use are only skipped.
 
+mod columns;
 mod compact;
 mod encoded;
 mod postgres_text;
@@ -11,6 +12,8 @@ mod shortcut;
 mod strict;
 mod write;
 
+#[doc(hidden)]
+pub use columns::ColumnDecoder;
 use flow_model::{DataType, Field, Options};
 pub(crate) use read::Reader;
 pub(crate) use strict::StrictJson;

@@ -4,11 +4,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use flow_cdc::debezium::Schema;
+use flow_model::column::Column;
 use flow_model::{DataType, Field, Need, Row, Value};
 
 use super::compact::compact;
 use super::scan::{Label, Scanner};
-use super::shortcut::{Shortcut, put};
+use super::shortcut::{Shortcut, put, read_into};
 use super::{Settings, encoded, postgres_text};
 use crate::{Decode, RecordError, Remark, scalar, text_of};
 
@@ -162,6 +163,42 @@ impl Reader {
             members.expects_all = true;
         }
         self
+    }
+
+    /// Appends a record to the columns, of which each used member has one, if it is one object with
+    /// members in the table's order. Otherwise some of the columns may have got a value.
+    pub(super) fn append_in_order(
+        &self,
+        record: &[u8],
+        columns: &mut [Option<Column>],
+    ) -> Option<()> {
+        let mut scanner = Scanner::strict(text_of(record).ok()?);
+        let mut pass = Pass {
+            settings: &self.settings,
+            remark: &self.remark,
+            error: None,
+        };
+        let mut rest = Some(scanner.rest()).filter(|it| it.starts_with(b"{"))?;
+        for (member, column) in self.members.list.iter().zip(columns) {
+            let [compact, spaced] = &member.openings;
+            let start = compact.strip(rest).or_else(|| spaced.strip(rest));
+            if let Some(after) =
+                start.and_then(|it| read_into(it.strip_prefix(b" ").unwrap_or(it), column.as_mut()))
+            {
+                rest = after;
+                continue;
+            }
+            let mut value = Value::Null;
+            if let Some(start) = start {
+                scanner.move_to(start);
+                pass.any_member(&mut scanner, member, &mut value)?;
+                rest = scanner.rest();
+            }
+            if let Some(column) = column {
+                column.push(value);
+            }
+        }
+        matches!(rest, b"}" | b"}\n").then_some(())
     }
 
     /// Flink ignores what follows the first value. That can be members behind a stray brace, or
@@ -560,12 +597,93 @@ mod tests {
                 DataType::String => format!("\"{}\"", "x".repeat(rng.usize(..40))),
                 DataType::Timestamp(_) => values[18].to_owned(),
                 DataType::Array(_) => "null".to_owned(),
+                DataType::Boolean => rng.bool().to_string(),
                 DataType::BigInt => (rng.i64(0..) >> rng.u8(..64)).to_string(),
                 _ => (rng.i32(0..) >> rng.u8(..32)).to_string(),
             };
             members.push(format!("\"{}\":{space}{value}", NAMES[index]));
         }
         format!("{{{}}}", members.join(&format!(",{space}")))
+    }
+
+    /// A third of the records are damaged.
+    fn record(rng: &mut Rng, fields: &[Field]) -> Vec<u8> {
+        let space = ["", "", " ", "\t"][rng.usize(..4)];
+        let mut record = object(rng, fields, space).into_bytes();
+        for _ in 0..rng.u8(..6).saturating_sub(3) {
+            let at = rng.usize(..record.len());
+            match rng.u8(..4) {
+                0 => record[at] = rng.u8(..),
+                1 => record.truncate(at + 1),
+                _ => record.insert(at, record[rng.usize(..record.len())]),
+            }
+        }
+        record
+    }
+
+    /// Returns the nearest fields that `json-strict` has.
+    fn inferred(fields: &[Field]) -> Vec<Field> {
+        let nearest = |data_type: &DataType| match data_type {
+            DataType::Int => DataType::BigInt,
+            DataType::Timestamp(_) => DataType::Boolean,
+            DataType::Array(_) => DataType::array(DataType::BigInt),
+            DataType::Row(inner) => DataType::Row(inferred(inner).into()),
+            other => other.clone(),
+        };
+        fields
+            .iter()
+            .map(|it| Field::new(&it.name, nearest(&it.data_type)))
+            .collect()
+    }
+
+    /// It is also the fuzzer of the columns. `FLOW_SEEDS` sets the number of schemas.
+    #[test]
+    fn columns_have_the_values_and_errors_of_rows() {
+        let seeds = std::env::var("FLOW_SEEDS").map_or(200, |count| count.parse().unwrap());
+        let (mut in_order, mut errors) = (0, 0);
+        for seed in 0..seeds {
+            let rng = &mut Rng::with_seed(seed);
+            let fields = inferred(&fields(rng, 0));
+            let need = Need::Fields(NAMES.map(|_| need(rng)).into());
+            let format = crate::json::StrictJson::new(false, &fields).unwrap();
+            let decoder = || crate::json::ColumnDecoder::new(format.reader(&fields, &need), 0);
+            let (reader, mut columns, mut rows) =
+                (format.reader(&fields, &need), decoder(), Vec::new());
+            let mut scratch = decoder().finish().1;
+            for _ in 0..50 {
+                let width = rng.usize(..30).min(fields.len());
+                let record = record(rng, &fields[..width]);
+                let expected = reader.decode(&record, &mut rows);
+                assert_eq!(
+                    columns.push(Some(&record)),
+                    expected,
+                    "seed {seed}: {}",
+                    record.escape_ascii()
+                );
+                errors += u64::from(expected.is_err());
+                in_order += u64::from(
+                    reader
+                        .quick
+                        .append_in_order(&record, &mut scratch)
+                        .is_some(),
+                );
+            }
+            columns.push(None).unwrap();
+            rows.push(Row::insert(vec![Value::Null; fields.len()]));
+
+            let (count, columns) = columns.finish();
+            let values = |row| {
+                columns
+                    .iter()
+                    .map(move |it| it.as_ref().map_or(Value::Null, |it| it.value(row)))
+            };
+            let found = (0..count).map(|row| Row::insert(values(row).collect()));
+            assert_eq!(Vec::from_iter(found), rows, "seed {seed}");
+        }
+        assert!(
+            in_order > seeds * 10 && errors > seeds,
+            "{in_order}, {errors}"
+        );
     }
 
     fn remove_shortcuts(members: &mut Members) {
@@ -597,16 +715,7 @@ mod tests {
             remove_shortcuts(&mut general.members);
 
             for _ in 0..50 {
-                let space = ["", "", " ", "\t"][rng.usize(..4)];
-                let mut record = object(rng, &fields, space).into_bytes();
-                for _ in 0..rng.u8(..6).saturating_sub(3) {
-                    let at = rng.usize(..record.len());
-                    match rng.u8(..4) {
-                        0 => record[at] = rng.u8(..),
-                        1 => record.truncate(at + 1),
-                        _ => record.insert(at, record[rng.usize(..record.len())]),
-                    }
-                }
+                let record = record(rng, &fields);
                 let [found, expected] = [&quick, &general].map(|reader| {
                     let mut rows = Vec::new();
                     let result = reader.decode(&record, &mut rows);

@@ -1,5 +1,6 @@
 //! Fast paths that read the most common JSON values of a type without the general conversions.
 
+use flow_model::column::{Buffers, Column, push_text};
 use flow_model::{DataType, Value, time};
 
 use super::scan::{natural, plain_string};
@@ -38,10 +39,7 @@ impl Shortcut {
         }
         match self {
             Self::Nothing => None,
-            Self::Skip => match plain_string(rest) {
-                Some((_, after)) => Some(after),
-                None => Some(natural(rest)?.1),
-            },
+            Self::Skip => skip(rest),
             Self::Natural(max) => {
                 let (value, after) = natural(rest).filter(|(value, _)| *value <= max)?;
                 put(slot, || Value::Int(value));
@@ -57,6 +55,37 @@ impl Shortcut {
             Self::Millis(separator) => read_millis(rest, separator, slot),
         }
     }
+}
+
+#[inline(always)]
+fn skip(rest: &[u8]) -> Option<&[u8]> {
+    match plain_string(rest) {
+        Some((_, after)) => Some(after),
+        None => Some(natural(rest)?.1),
+    }
+}
+
+/// As [`Shortcut::read`], but it appends the value to a column. Without one, the value is unused.
+#[inline(always)]
+pub(super) fn read_into<'a>(rest: &'a [u8], column: Option<&mut Column>) -> Option<&'a [u8]> {
+    let Some(column) = column else {
+        return skip(rest);
+    };
+    let after = match &mut column.buffers {
+        Buffers::Ints(all) => {
+            let (value, after) = natural(rest)?;
+            all.push(value);
+            after
+        }
+        Buffers::Texts(offsets, bytes) => {
+            let (text, after) = plain_string(rest)?;
+            push_text(offsets, bytes, text);
+            after
+        }
+        Buffers::Doubles(_) | Buffers::Values(_) => return None,
+    };
+    column.is_valid.push(true);
+    Some(after)
 }
 
 /// This and the next function are calls, so that the loop over members keeps its registers.

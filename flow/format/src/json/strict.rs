@@ -23,9 +23,9 @@ pub(crate) struct StrictJson {
 #[derive(Debug)]
 pub(crate) struct StrictReader {
     /// Reads the usual records, and fails at anything that would need a conversion.
-    quick: Reader,
-    fields: Vec<Field>,
-    need: Need,
+    pub(super) quick: Reader,
+    pub(super) fields: Vec<Field>,
+    pub(super) need: Need,
     has_schema_id: bool,
 }
 

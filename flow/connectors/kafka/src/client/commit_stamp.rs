@@ -5,7 +5,7 @@
 //! because compaction can leave any of them.
 
 use serde::{Deserialize, Serialize};
-use thalweg_model::batch::StoredBatch;
+use thalweg_model::batch::{Record, StoredBatch};
 
 const HEADER: &[u8] = b"thalweg.commit";
 
@@ -34,7 +34,11 @@ impl CommitStamp {
             return None;
         }
         let unpacked = batch.unpack().ok()?;
-        let mut headers = unpacked.records().next()?.ok()?.headers;
+        Self::of_record(&unpacked.records().next()?.ok()?)
+    }
+
+    pub(crate) fn of_record(record: &Record<'_>) -> Option<Self> {
+        let mut headers = record.headers;
         let value = headers.find(|it| it.key == HEADER)?.value?;
         let (source, number) = str::from_utf8(value).ok()?.split_once('-')?;
         Some(Self {

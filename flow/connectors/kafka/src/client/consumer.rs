@@ -93,9 +93,11 @@ impl Consumer {
         recovery: Recovery,
         discovery_interval: Option<Duration>,
     ) -> Self {
+        let mut fetcher = Fetcher::new(Arc::clone(client), config);
+        fetcher.wait_longer_while_idle();
         Self {
             client: Arc::clone(client),
-            fetcher: Fetcher::new(Arc::clone(client), config),
+            fetcher,
             recovery,
             discovery_interval,
             discovered_at: Instant::now(),

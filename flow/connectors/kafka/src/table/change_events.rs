@@ -229,16 +229,10 @@ const FORMER_KEYS_MAX: usize = 100_000;
 /// A reader fails at once if more rows than this are bad at the same time.
 const BAD_ROWS_MAX: usize = 100_000;
 
-/// Returns the key of a record, if it has exactly these columns.
-fn key_of_row<'a>(record: &Record<'a>, names: &[String]) -> Option<&'a [u8]> {
-    let own = key_columns(record.key?)?;
-    let is_same = own.len() == names.len() && names.iter().all(|it| own.contains(it));
-    record.key.filter(|_| is_same && !names.is_empty())
-}
-
 /// Reads the events of a Debezium topic outside a job.
 pub struct ChangeReader {
     decoder: RecordDecoder,
+    keys: RecordDecoder,
     events: ChangeEvents,
     key_names: Vec<String>,
     /// The hashes of the record keys of some current rows that lack a column of the table's key.
@@ -253,6 +247,7 @@ impl ChangeReader {
         let layout = Layout::parse(table, false)?;
         Ok(Self {
             decoder: RecordDecoder::of_events(&layout, needs),
+            keys: RecordDecoder::of_primary_keys(&layout),
             events: ChangeEvents {
                 reads_all: true,
                 ..ChangeEvents::new(&layout).ok_or("the format is not one of Debezium's")?
@@ -272,6 +267,7 @@ impl ChangeReader {
     #[doc(hidden)]
     pub fn awaiting_corrections(mut self) -> Self {
         self.bad_rows = Some(BTreeMap::new());
+        self.decoder.await_corrections();
         self
     }
 
@@ -290,19 +286,23 @@ impl ChangeReader {
         partition: &TopicPartition,
         entries: &[Entry<'_>],
         decoded: &mut Decoded,
-    ) {
+    ) -> Result<()> {
         let Some(bad_rows) = &mut self.bad_rows else {
-            return;
+            return Ok(());
         };
         if bad_rows.is_empty() && decoded.rejected.is_empty() {
-            return;
+            return Ok(());
         }
         let mut rejected = BTreeMap::from_iter(std::mem::take(&mut decoded.rejected));
-        for (record, _) in entries {
+        for entry @ (record, _) in entries {
             let (index, offset) = (partition.partition, record.offset.value());
             if let Some(cause) = rejected.remove(&offset) {
-                match key_of_row(record, &self.key_names) {
-                    Some(key) if bad_rows.len() < BAD_ROWS_MAX => {
+                match record.key {
+                    Some(key)
+                        if bad_rows.len() < BAD_ROWS_MAX
+                            && !self.key_names.is_empty()
+                            && !self.keys.moves_row(partition, entry)? =>
+                    {
                         let error = format!("{partition}, offset {offset}: {cause}");
                         bad_rows.insert((index, key.to_vec()), error);
                     }
@@ -311,11 +311,12 @@ impl ChangeReader {
             } else if decoded.truncations.contains(&offset) {
                 bad_rows.retain(|place, _| place.0 != index);
             } else if let Some(key) = record.key
-                && decoded.offsets.binary_search(&offset).is_ok()
+                && (record.value.is_none() || decoded.offsets.binary_search(&offset).is_ok())
             {
                 bad_rows.remove(&(index, key.to_vec()));
             }
         }
+        Ok(())
     }
 
     /// Whether rows are left that the table's key cannot tell apart, as after its column was renamed.
@@ -361,15 +362,12 @@ impl ChangeReader {
         let (partition, mut changes) = (&fetched.partition, Changes::default());
         for_each_batch(fetched, |entries| {
             let mut decoded = self.decoder.decode(partition, &entries)?;
-            if self.bad_rows.is_some() {
-                let names = &self.key_names;
+            if self.bad_rows.is_some() && !self.key_names.is_empty() {
                 self.decoder
-                    .retry_updates(partition, &entries, &mut decoded, |it| {
-                        key_of_row(it, names).is_some()
-                    })?;
+                    .retry_updates(partition, &entries, &mut decoded, |_| true)?;
             }
             self.events.complete(partition, &entries, &mut decoded)?;
-            self.note_bad_rows(partition, &entries, &mut decoded);
+            self.note_bad_rows(partition, &entries, &mut decoded)?;
             for (offset, outcome) in &decoded.tolerated {
                 if let Outcome::Skipped(cause) = outcome {
                     decoded.rejected.push((*offset, cause.to_string()));

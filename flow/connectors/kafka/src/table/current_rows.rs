@@ -9,7 +9,6 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use flow_format::Outcome;
-use flow_model::Kind;
 use flow_state::Result;
 use thalweg_client::{Fetcher, TopicPartition};
 use thalweg_model::batch::Record;
@@ -57,6 +56,8 @@ struct Search {
     decoder: Option<RecordDecoder>,
     /// The partition and the offset of the last one.
     truncation: Option<(usize, i64)>,
+    /// Recognizes the change events that move a row, if the table has a key.
+    keys: Option<RecordDecoder>,
 }
 
 /// The records of a backfill that no later one supersedes.
@@ -82,6 +83,8 @@ impl CurrentRows {
         let mut search = Search {
             decoder: (table.lacks_key() && is_ordered).then(|| table.decoder()),
             truncation: None,
+            keys: (!table.lacks_key() && !table.layout.is_upsert)
+                .then(|| RecordDecoder::of_primary_keys(&table.layout)),
             fetcher: table.fetcher(),
             unread: BTreeMap::new(),
             latest: LatestRecords::default(),
@@ -134,6 +137,11 @@ impl CurrentRows {
                 }
                 super::rows::for_each_batch(&fetched, |entries| {
                     entries.iter().try_for_each(|it| {
+                        if let Some(keys) = &mut search.keys
+                            && keys.moves_row(&fetched.partition, it)?
+                        {
+                            self.kept[index].1.insert(it.0.offset.value());
+                        }
                         search.note(&self.table, (index, &fetched.partition), it)
                     })
                 })?;
@@ -170,23 +178,12 @@ impl CurrentRows {
     /// Removes the old rows from the kept changes, since the job has never had them. The deletions
     /// of a table with a key stay, because the row may have been in another partition.
     pub(super) fn drop_old_rows(&self, partition: usize, decoded: &mut Decoded) {
-        let (end, lacks_key) = (self.end(partition), self.table.lacks_key());
+        let end = self.end(partition);
         if self.table.layout.is_upsert {
             return;
         }
 
-        let rows = std::mem::take(&mut decoded.rows).into_iter();
-        let rows = rows.zip(std::mem::take(&mut decoded.offsets));
-        let current = rows.filter_map(|(mut row, offset)| {
-            match row.kind {
-                _ if offset >= end => {}
-                Kind::Insert | Kind::UpdateAfter => row.kind = Kind::Insert,
-                Kind::Delete if !lacks_key => {}
-                Kind::Delete | Kind::UpdateBefore => return None,
-            }
-            Some((row, offset))
-        });
-        (decoded.rows, decoded.offsets) = current.unzip();
+        decoded.drop_old_rows(&self.table.layout.primary_key, end);
         // The tombstone of a former key has no row left to delete.
         decoded.tolerated.retain(|(offset, outcome)| {
             *offset >= end

@@ -24,12 +24,12 @@ fn is_of_snapshot((record, _): &Entry<'_>) -> bool {
 
 impl KafkaSource {
     /// Notes where the backfill of a new source ends, and starts the search for the current rows.
-    pub(super) fn begin_backfill(&mut self, opening: &Opening) -> Result<()> {
+    pub(super) fn begin_backfill(&mut self, opening: Opening) -> Result<()> {
         let table = Rc::clone(&self.table);
         let from_start = table.scan.start == Bound::At(OffsetAt::Earliest);
         let topic = table.scan.topics.single().filter(|_| from_start);
 
-        if opening.is_new {
+        if opening == Opening::New {
             // The history of a compacted table without a key has retractions of rows that it lacks.
             let goes_by_record_keys =
                 match topic.filter(|_| table.lacks_key() && self.may_have_stamps) {
@@ -134,8 +134,7 @@ impl KafkaSource {
     }
 
     fn is_in_backfill(&self) -> bool {
-        self.opening.as_ref().is_some_and(|it| it.is_new)
-            || self.any(|it| it.notes.backfill_until.is_some())
+        self.opening == Some(Opening::New) || self.any(|it| it.notes.backfill_until.is_some())
     }
 
     /// Whether the job is within compacted records, or has yet to compare its rows.

@@ -1,18 +1,17 @@
 //! From Kafka records to rows.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use flow_connector_api::table::spread;
 use flow_format::change_event::is_truncation;
 use flow_format::{Decoder, Fault, HeaderIds, Outcome, RecordError, TextDecoder, text_or_hex};
 use flow_model::{Kind, Need, Row, Value};
-use serde_json::value::RawValue;
 use thalweg_client::TopicPartition;
 use thalweg_model::batch::{BatchHeader, Record, TimestampType};
 
 use super::layout::{Layout, Metadata, Part};
 use super::prefetch;
+use crate::client::CommitStamp;
 
 /// A record and the header of its batch.
 pub(super) type Entry<'a> = (Record<'a>, &'a BatchHeader);
@@ -51,6 +50,25 @@ impl Decoded {
         !self.truncations.is_empty()
     }
 
+    /// Turns the updates before `end` into insertions. An old row with another `key` is deleted.
+    pub(super) fn drop_old_rows(&mut self, key: &[usize], end: i64) {
+        let rows = std::mem::take(&mut self.rows).into_iter();
+        let mut rows = rows.zip(std::mem::take(&mut self.offsets)).peekable();
+        while let Some((mut row, offset)) = rows.next() {
+            match row.kind {
+                _ if offset >= end => {}
+                Kind::Insert | Kind::UpdateAfter => row.kind = Kind::Insert,
+                Kind::Delete if !key.is_empty() => {}
+                Kind::UpdateBefore if rows.peek().is_some_and(|new| is_move(key, &row, &new.0)) => {
+                    row.kind = Kind::Delete
+                }
+                Kind::Delete | Kind::UpdateBefore => continue,
+            }
+            self.rows.push(row);
+            self.offsets.push(offset);
+        }
+    }
+
     /// Adds the rows of the record at `offset` in their place.
     pub(super) fn insert(&mut self, offset: i64, rows: Vec<Row>) {
         let at = self.offsets.partition_point(|it| *it < offset);
@@ -69,6 +87,9 @@ pub(super) struct RecordDecoder {
     keys: Vec<Row>,
     /// The decoder of values; `None` if each record is a row, and no column needs the value.
     value: Option<Decoder>,
+    /// Takes its place for the change events whose old rows are bad.
+    of_new_rows: Option<Decoder>,
+    primary_key: Vec<usize>,
     has_row_per_record: bool,
     text: Option<TextDecoder>,
     /// For the key and for the value, if its format has schema ids.
@@ -80,6 +101,8 @@ pub(super) struct RecordDecoder {
     width: usize,
     is_upsert: bool,
     reports_truncations: bool,
+    /// Whether a change that must not be skipped is only rejected, as one that lacks a renamed column.
+    awaits_corrections: bool,
 }
 
 impl RecordDecoder {
@@ -106,6 +129,8 @@ impl RecordDecoder {
                 .map(|it| it?.format.header_ids()),
             keys: Vec::new(),
             value: decoder(&layout.value),
+            of_new_rows: None,
+            primary_key: layout.primary_key.clone(),
             value_columns: layout.value.columns.clone(),
             appended_columns: layout
                 .metadata
@@ -122,14 +147,53 @@ impl RecordDecoder {
             width: layout.width,
             is_upsert: layout.is_upsert,
             reports_truncations: false,
+            awaits_corrections: false,
         }
     }
 
     /// Creates a decoder for a caller that follows a `TRUNCATE`. Any other fails at one.
     pub(super) fn of_events(layout: &Layout, needs: &[Need]) -> Self {
+        let own = layout.value.columns.iter().map(|at| needs[*at].clone());
         Self {
             reports_truncations: true,
+            of_new_rows: layout.value.format.decoder_of_new_rows(own.collect()),
             ..Self::new(layout, needs)
+        }
+    }
+
+    /// Promises that the caller fails at each rejected record that no later one supersedes.
+    pub(super) fn await_corrections(&mut self) {
+        // No record corrects the fault of a registry.
+        self.awaits_corrections = self.header_ids.iter().all(Option::is_none);
+    }
+
+    /// Creates a decoder that reads only the primary key of each row.
+    pub(super) fn of_primary_keys(layout: &Layout) -> Self {
+        let mut needs = vec![Need::Nothing; layout.width];
+        layout
+            .primary_key
+            .iter()
+            .for_each(|at| needs[*at] = Need::All);
+        Self::of_events(layout, &needs)
+    }
+
+    /// Whether an event gives its row another primary key. No later record of its key supersedes
+    /// that. Debezium and our sources write a deletion and an insertion instead.
+    pub(super) fn moves_row(
+        &mut self,
+        partition: &TopicPartition,
+        entry: &Entry<'_>,
+    ) -> Result<bool, RecordError> {
+        if CommitStamp::of_record(&entry.0).is_some() {
+            return Ok(false);
+        }
+        match self.decode(partition, &[*entry]) {
+            Ok(decoded) => {
+                Ok(matches!(&decoded.rows[..], [old, new] if is_move(&self.primary_key, old, new)))
+            }
+            Err(error) if error.fault == Fault::Outage => Err(error),
+            // The reader of the rows reports it, unless the record is superseded.
+            Err(_) => Ok(false),
         }
     }
 
@@ -171,7 +235,7 @@ impl RecordDecoder {
                 Err(error) if self.reports_truncations && is_truncation(&error) => {
                     decoded.truncations.push(offset)
                 }
-                Err(mut error) if error.fault != Fault::Record => {
+                Err(mut error) if error.fault != Fault::Record && !self.awaits_corrections => {
                     error.cause += &format!(" (at {partition} offset {offset})");
                     return Err(error);
                 }
@@ -184,7 +248,7 @@ impl RecordDecoder {
         Ok(decoded)
     }
 
-    /// Reads rejected updates again as insertions, if the caller `needs_no_old_row` of them. The
+    /// Reads rejected changes again without their old rows, if the caller `needs_no_old_row`. The
     /// update that corrects a bad value still has that value in its old row.
     pub(super) fn retry_updates(
         &mut self,
@@ -194,18 +258,16 @@ impl RecordDecoder {
         needs_no_old_row: impl Fn(&Record<'_>) -> bool,
     ) -> Result<(), RecordError> {
         for (offset, cause) in std::mem::take(&mut decoded.rejected) {
-            let (record, batch) =
-                entries[entries.partition_point(|it| it.0.offset.value() < offset)];
-            let value = record.value.filter(|_| needs_no_old_row(&record));
-            let Some(value) = value.and_then(as_insertion) else {
+            let entry = entries[entries.partition_point(|it| it.0.offset.value() < offset)];
+            if self.of_new_rows.is_none() || !needs_no_old_row(&entry.0) {
                 decoded.rejected.push((offset, cause));
                 continue;
-            };
-            let insertion = Record {
-                value: Some(value.as_slice()),
-                ..record
-            };
-            let again = self.decode(partition, &[(insertion, batch)])?;
+            }
+            std::mem::swap(&mut self.value, &mut self.of_new_rows);
+            let again = self.decode(partition, &[entry]);
+            std::mem::swap(&mut self.value, &mut self.of_new_rows);
+            let mut again = again?;
+            again.drop_old_rows(&self.primary_key, i64::MAX);
             decoded.insert(offset, again.rows);
             decoded.rejected.extend(again.rejected);
             decoded.tolerated.extend(again.tolerated);
@@ -280,15 +342,10 @@ impl RecordDecoder {
     }
 }
 
-/// Returns the insertion of the new row, if the event is an update in JSON without a wrapper.
-fn as_insertion(event: &[u8]) -> Option<Vec<u8>> {
-    let mut members: BTreeMap<String, &RawValue> = serde_json::from_slice(event).ok()?;
-    let creation: &RawValue = serde_json::from_str(r#""c""#).ok()?;
-    if members.insert("op".to_owned(), creation)?.get() != r#""u""# {
-        return None;
-    }
-    members.insert("before".to_owned(), RawValue::NULL);
-    serde_json::to_vec(&members).ok()
+/// Whether the old row of an update has a whole key, and another than the new row.
+fn is_move(key: &[usize], old: &Row, new: &Row) -> bool {
+    key.iter().all(|at| !old.values[*at].is_null())
+        && key.iter().any(|at| old.values[*at] != new.values[*at])
 }
 
 /// The header that names the schema of a record's key or value.

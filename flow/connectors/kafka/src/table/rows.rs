@@ -1,5 +1,6 @@
 //! Decodes a table's records outside a job.
 
+use flow_model::column::Column;
 use flow_model::{Changelog, Need, Row};
 use flow_plan::Table;
 use flow_state::Result;
@@ -7,8 +8,11 @@ use thalweg_client::Fetched;
 use thalweg_model::batch::Record;
 
 use super::decoder::{Entry, RecordDecoder};
-use super::is_upsert_kafka;
 use super::layout::Layout;
+use super::{is_upsert_kafka, prefetch};
+
+/// A compacted topic has far fewer records than offsets.
+const RESERVED_ROWS_MAX: i64 = 4096;
 
 /// The key and value formats of a `kafka` or `upsert-kafka` table.
 pub struct TableFormat(Layout);
@@ -38,6 +42,35 @@ impl TableFormat {
     /// The rows between the two positions of `fetched`.
     pub fn decode(&self, fetched: &Fetched, needs: &[Need]) -> Result<Vec<Row>> {
         self.decode_where(fetched, needs, |_| true)
+    }
+
+    /// Returns the number of records, and those of the needed columns that come from their values.
+    /// Returns `None` if the format gives only rows, and at a bad record, which [`Self::decode`] reports.
+    #[doc(hidden)]
+    pub fn decode_columns(
+        &self,
+        fetched: &Fetched,
+        needs: &[Need],
+    ) -> Option<(usize, Vec<Option<Column>>)> {
+        let value = Some(&self.0.value).filter(|_| self.0.has_row_per_record)?;
+        let own = value.columns.iter().map(|at| needs[*at].clone());
+        let rows = (fetched.next_offset - fetched.offset).clamp(0, RESERVED_ROWS_MAX);
+        let mut decoder = value.format.column_decoder(own.collect(), rows as usize)?;
+        for batch in &fetched.batches {
+            for record in batch.unpack().ok()?.records() {
+                let record = record.ok()?;
+                if (fetched.offset..fetched.next_offset).contains(&record.offset.value()) {
+                    prefetch::behind(record.value.unwrap_or_default());
+                    decoder.push(record.value).ok()?;
+                }
+            }
+        }
+        let (count, decoded) = decoder.finish();
+        let mut columns = Vec::from_iter(needs.iter().map(|_| None));
+        for (at, column) in value.columns.iter().zip(decoded) {
+            columns[*at] = column;
+        }
+        Some((count, columns))
     }
 
     /// Whether the key of a record is the text of its column.

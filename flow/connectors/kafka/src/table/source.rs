@@ -12,7 +12,7 @@ use flow_connector_api::table::{
     Transactional,
 };
 use flow_engine::{CHUNK_ROWS, Prepared};
-use flow_format::{Outcome, RecordError};
+use flow_format::{Fault, Outcome, RecordError};
 use flow_model::{Changelog, Row};
 use flow_state::epoch::{Epoch, Route};
 use flow_state::names::client_id;
@@ -68,9 +68,11 @@ struct GroupCommit {
     last: Instant,
 }
 
-/// What a source decides at its first refresh, when the job has said how it reads.
-pub(super) struct Opening {
-    pub(super) is_new: bool,
+/// How a source has begun. It acts on that at its first refresh, when the job has said how it reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Opening {
+    New,
+    Resumed,
 }
 
 /// The source of a `kafka` or `upsert-kafka` table.
@@ -113,6 +115,8 @@ pub(crate) struct KafkaSource {
     pub(super) holds_at: Option<PartitionOffsets>,
     /// The offset of each row of the last read.
     row_offsets: Vec<i64>,
+    /// The offset of the bad record that has stopped the job.
+    bad_offset: Option<i64>,
 }
 
 impl KafkaSource {
@@ -199,7 +203,11 @@ impl KafkaSource {
         Ok(Self {
             table: Rc::clone(&table),
             partitions,
-            opening: Some(Opening { is_new }),
+            opening: Some(if is_new {
+                Opening::New
+            } else {
+                Opening::Resumed
+            }),
             wants_current_rows: false,
             is_search_due: false,
             used_columns: UsedColumns::new(source),
@@ -229,6 +237,7 @@ impl KafkaSource {
             is_bounded: scan.end.is_some(),
             holds_at: None,
             row_offsets: Vec::new(),
+            bad_offset: None,
             change_events,
             repairs,
             last_read: 0,
@@ -264,7 +273,7 @@ impl KafkaSource {
     /// Follows the progress of the partitions.
     fn advance(&mut self) -> Result<()> {
         if let Some(opening) = self.opening.take() {
-            self.begin_backfill(&opening)?;
+            self.begin_backfill(opening)?;
         }
         if self.current_rows.is_some()
             && !self.any(|it| {
@@ -359,7 +368,7 @@ impl KafkaSource {
                 (&self.dead_letter_writer, notes.rejected.first())
             {
                 // This stops the job before any later row reaches a sink.
-                return Err(describe_bad_record(partition, record, cause).into());
+                self.reject(partition, record, cause)?;
             }
             tolerated.extend(notes.tolerated);
             rejected.extend(notes.rejected);
@@ -431,11 +440,22 @@ impl KafkaSource {
             if let Some((first, _)) = entries.first().filter(|_| intake.is_full()) {
                 return Ok(Some(first.offset.value()));
             }
-            let mut decoded = self.decode(&partition, &entries, intake)?;
+            let (goes_by_key, searched_until) =
+                (self.goes_by_key(), self.partitions[index].searched_until);
+            let is_searched = entries
+                .last()
+                .is_none_or(|it| it.0.offset.value() < searched_until);
+            let mut decoded = match self.decode(&partition, &entries, intake) {
+                // Later records may undo the cause, such as the renaming of a column.
+                Err(error) if error.fault == Fault::Setup && goes_by_key && !is_searched => {
+                    self.is_search_due = true;
+                    return Ok(Some(entries[0].0.offset.value()));
+                }
+                decoded => decoded?,
+            };
             if !is_recall {
                 self.check_old_rows(index, &entries, &decoded.rows, &decoded.offsets)?;
             }
-            let goes_by_key = self.goes_by_key();
             if self.change_events.is_some() {
                 let end = self.current_rows.as_ref().map_or(0, |it| it.end(index));
                 self.decoders[0].retry_updates(&partition, &entries, &mut decoded, |it| {
@@ -445,7 +465,7 @@ impl KafkaSource {
             if let Some((offset, _)) = decoded.rejected.first()
                 && goes_by_key
                 && self.dead_letter_writer.is_none()
-                && *offset >= self.partitions[index].searched_until
+                && *offset >= searched_until
             {
                 self.is_search_due = true;
                 return Ok(Some(entries[0].0.offset.value()));
@@ -561,6 +581,7 @@ impl KafkaSource {
     fn reject(&mut self, partition: &TopicPartition, record: &Record, cause: &str) -> Result<()> {
         let is_captured_row = self.goes_by_key() && self.change_events.is_some();
         let Some(writer) = &mut self.dead_letter_writer else {
+            self.bad_offset = record.offset;
             if is_captured_row && record.key.is_some() {
                 let offset = record.offset.unwrap_or_default();
                 let remedy = "Correct or delete that row in its database, and the job goes on at its next attempt";
@@ -753,6 +774,10 @@ impl Source for KafkaSource {
 
     fn hold_at(&mut self, offsets: Option<PartitionOffsets>) {
         self.holds_at = offsets;
+    }
+
+    fn bad_offset(&self) -> Option<i64> {
+        self.bad_offset
     }
 
     fn offset_of(&self, row: usize) -> Option<i64> {

@@ -35,16 +35,44 @@ fn migrate(database: Database, partitions: i32, steps: &[&str]) {
         agree(&site, "total", sum);
         agree(&site, "copied", "SELECT id, v FROM t ORDER BY 1");
     }
+    // One view is paused while its column has another name, and the other fails.
+    site.flow("pause total").succeeds();
+    for (from, to) in [("v", "w"), ("w", "v")] {
+        site.database.sql(&format!(
+            "ALTER TABLE t RENAME COLUMN {from} TO {to}; UPDATE t SET {to} = {to} + 1 WHERE id = 1"
+        ));
+        let query = format!("SELECT sum({to}) FROM");
+        site.gives(
+            &format!("{query} {}", site.typed("t")),
+            &site.database.sql(&format!("{query} t")),
+        );
+    }
+    site.flow("resume total").succeeds();
+    site.flow("resume copied").succeeds();
+    agree(&site, "total", sum);
+    agree(&site, "copied", "SELECT id, v FROM t ORDER BY 1");
+
     let before = site.database.sql(sum);
     site.database
         .sql("ALTER TABLE t RENAME COLUMN id TO num; INSERT INTO t VALUES (9, 90)");
     let after = site.database.sql(sum);
     crate::harness::wait_until("the view follows the renamed key", || {
         let mut query = site.psql("SELECT * FROM total");
-        let has_failed = query.exit_code() != Some(0);
+        query.exit_code();
         let read = query.stdout() + &query.stderr();
         let is_right = [before.trim(), after.trim()].contains(&read.trim());
-        assert!(is_right || has_failed || read.contains("NOTICE"), "{read}");
+        // The table has no topic for a moment while that is replaced.
+        let excuses = [
+            "table `total` is incomplete",
+            "job 'total' is outdated",
+            "so table `total`",
+            r#"table "total" does not exist"#,
+            "topic 'total'",
+        ];
+        assert!(
+            is_right || excuses.iter().any(|it| read.contains(it)),
+            "{read}"
+        );
         read.trim() == after.trim()
     });
     agree(&site, "total", sum);
@@ -70,8 +98,9 @@ fn migrate(database: Database, partitions: i32, steps: &[&str]) {
     site.flow("resume shop").succeeds();
     agree(&site, "later", sum);
     site.database.sql("DROP TABLE t");
+    let notice = "job 'shop' was deleted or has other tables now, so table `later` lacks";
     crate::harness::wait_until("the view of the dropped table has a notice", || {
-        !site.sql("SELECT * FROM later").is_empty()
+        site.sql("SELECT * FROM later").contains(notice)
     });
 }
 
