@@ -9,8 +9,8 @@ const LIMIT_MIN: usize = 16 << 20;
 /// Up to this limit, what the allocators keep for reuse would be a large part of it.
 const TIGHT_MAX: usize = 256 << 20;
 
-/// A memory limit. The shares below add up to about two thirds; the rest is for the epoch being
-/// committed and for the allocator.
+/// A memory limit. Cached state gets more than half of it. The rest is for input, for the epochs
+/// that are being computed and committed, and for the allocator.
 #[derive(Clone, Copy, Debug)]
 pub struct MemoryBudget(usize);
 
@@ -55,7 +55,14 @@ impl MemoryBudget {
         self.0 / 2
     }
 
-    /// The engine's cache of decoded state.
+    /// The engine's caches, its filter of evicted keys and RocksDB's blocks together. The last two
+    /// take their shares only when state is read from the store.
+    #[doc(hidden)]
+    pub fn cached_state(self) -> usize {
+        self.0 / 16 * 9
+    }
+
+    /// The size of the engine's caches from which their cold keys are packed.
     #[doc(hidden)]
     pub fn state_cache(self) -> usize {
         self.0 / 4

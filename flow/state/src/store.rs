@@ -251,6 +251,16 @@ impl LocalStore {
         self.db.raw_iterator_opt(options)
     }
 
+    /// Returns the memory of the blocks that it has cached.
+    #[doc(hidden)]
+    pub fn cache_bytes(&self) -> usize {
+        let usage = self.db.property_int_value("rocksdb.block-cache-usage");
+        usage
+            .ok()
+            .flatten()
+            .map_or(self.budget.block_cache(), |it| it as usize)
+    }
+
     /// Bytes in files, memtables and waiting epochs.
     pub fn bytes(&self) -> u64 {
         let properties = [

@@ -24,7 +24,7 @@ use crate::operators::view::HeldResult;
 use crate::operators::{Projection, sink, stateless, temporal_join, upsert};
 use crate::segment::{Encoded, Lane, Segment};
 use crate::services::Attached;
-use crate::state::{Census, Eviction, KeyFilter};
+use crate::state::{Census, Eviction, Garbage, KeyFilter, Purpose};
 use crate::watermarks::{self, SourceWatermark, time_and_delay};
 use crate::{Activity, Changes, Services, Store, StoreError};
 
@@ -523,19 +523,50 @@ impl Engine {
     pub fn evict(&mut self, target_bytes: usize) -> impl Send + use<> {
         let new = || Arc::new(KeyFilter::new(self.filter_bytes));
         let filter = Arc::clone(self.filter.get_or_insert_with(new));
-        let mut census = Census::default();
+        let census = self.census(Purpose::Drop);
+        let garbage = self.apply(Eviction::new(&census, target_bytes, Some(filter)));
+        debug_assert!(self.cache_bytes() <= target_bytes);
+        garbage
+    }
+
+    /// Packs the least used small keys into about their stored size, until the other small keys take
+    /// at most `target_bytes`. Call it only between epochs. The store may lag behind.
+    #[doc(hidden)]
+    pub fn pack(&mut self, target_bytes: usize) {
+        let census = self.census(Purpose::Pack);
+        if census.bytes() > target_bytes {
+            self.apply(Eviction::new(&census, target_bytes, None));
+        }
+    }
+
+    /// Returns the memory of the filter of evicted keys.
+    #[doc(hidden)]
+    pub fn filter_bytes(&self) -> usize {
+        self.filter.as_ref().map_or(0, |_| self.filter_bytes)
+    }
+
+    /// Whether the passing of time alone may give it work.
+    #[doc(hidden)]
+    pub fn follows_clock(&self) -> bool {
+        let mut operators = self.stages.iter().flat_map(|stage| &stage.keyed);
+        self.services.is_some() || operators.any(KeyedOperator::has_clock_timers)
+    }
+
+    fn census(&mut self, purpose: Purpose) -> Census {
+        let mut census = Census::new(purpose);
         self.result_tables().for_each(|it| it.count(&mut census));
         self.visit_tables(|table| table.cells.count(&mut census));
         let operators = self.stages.iter().flat_map(|stage| &stage.keyed);
         operators.for_each(|keyed| keyed.count(&mut census));
+        census
+    }
 
-        let mut eviction = Eviction::new(&census, target_bytes, filter);
+    fn apply(&mut self, mut eviction: Eviction) -> Vec<Garbage> {
         self.result_tables()
             .for_each(|it| it.evict(&mut eviction, 0));
         self.visit_tables(|table| table.cells.evict(&mut eviction));
         let operators = self.stages.iter_mut().flat_map(|stage| &mut stage.keyed);
         operators.for_each(|keyed| keyed.evict(&mut eviction));
-        debug_assert!(self.cache_bytes() <= target_bytes);
         eviction.garbage
     }
 

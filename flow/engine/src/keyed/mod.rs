@@ -400,6 +400,11 @@ impl KeyedOperator {
         self.shards.iter().map(bytes).chain(postponed).sum()
     }
 
+    pub(crate) fn has_clock_timers(&self) -> bool {
+        let mut shards = self.shards.iter();
+        shards.any(|it| !it.scope.clock_timers.is_empty() || !it.expiries.is_empty())
+    }
+
     pub(crate) fn entry_accesses(&self) -> u64 {
         let scopes = self.shards.iter().map(|shard| &shard.scope);
         let tables = scopes.flat_map(|scope| [&scope.sorted, &scope.index]);

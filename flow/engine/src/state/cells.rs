@@ -1,9 +1,8 @@
 //! One value for each key.
 
-use std::sync::Arc;
-
 use flow_model::{Value, codec};
 
+use super::cold::{Cached, Cold};
 use super::store::raise;
 use super::{Backing, Bytes, Census, Changes, ENTRY_BYTES, Eviction, Garbage, Place, Slots};
 
@@ -33,14 +32,26 @@ impl Cell {
         self.exists.then_some(&self.value)
     }
 
+    /// A cell that exists has one byte before its value, and any other is empty.
+    fn pack(&self, out: &mut Vec<u8>) {
+        out.extend(self.exists.then_some(0));
+        out.extend_from_slice(&self.value);
+    }
+
     fn size(&self, key: &[u8]) -> i64 {
         self.value()
             .map_or(0, |value| (key.len() + value.len()) as i64)
     }
 }
 
-fn memory(key: &[u8], cell: &Cell) -> usize {
-    ENTRY_BYTES + key.len() + cell.value.len()
+impl Cached for Cell {
+    fn memory(&self, key: &[u8]) -> usize {
+        ENTRY_BYTES + key.len() + self.value.len()
+    }
+
+    fn unpack(bytes: &[u8]) -> Self {
+        Self::loaded(bytes.get(1..))
+    }
 }
 
 /// A state table with one value for each key, cached over the store.
@@ -48,6 +59,7 @@ pub(crate) struct Cells {
     backing: Backing,
     /// Dirty cells are marked.
     cache: Slots<Cell>,
+    cold: Cold,
     buffer: Vec<u8>,
     pub(crate) bytes: usize,
     /// The change in the size of all keys and values, cached or not.
@@ -60,6 +72,7 @@ impl Cells {
         Self {
             backing,
             cache: Slots::default(),
+            cold: Cold::default(),
             buffer: Vec::new(),
             bytes: 0,
             growth: 0,
@@ -76,7 +89,7 @@ impl Cells {
         self.backing.scan(&[], &[], |key, value| {
             if owns(key) {
                 let cell = Cell::loaded(Some(value));
-                self.bytes += memory(key, &cell);
+                self.bytes += cell.memory(key);
                 self.cache.insert(key, cell);
             }
             self.bytes <= bytes_max
@@ -88,7 +101,7 @@ impl Cells {
     /// Where the cell is cached. Nowhere, if it is known not to exist.
     #[inline]
     fn load(&mut self, key: &[u8]) -> Result<Option<Place>, String> {
-        match self.cache.find(key) {
+        match self.cold.find(&mut self.cache, &mut self.bytes, key) {
             None if !self.backing.is_cached(key) => self.read(key).map(Some),
             found => Ok(found),
         }
@@ -96,8 +109,15 @@ impl Cells {
 
     fn read(&mut self, key: &[u8]) -> Result<Place, String> {
         let cell = Cell::loaded(self.backing.get(key)?.as_deref());
-        self.bytes += memory(key, &cell);
+        self.bytes += cell.memory(key);
         Ok(self.cache.insert(key, cell))
+    }
+
+    /// Whether the store has nothing to add about a key.
+    fn knows(&self, key: &[u8]) -> bool {
+        self.cache.search(key).is_some()
+            || self.backing.is_cached(key)
+            || self.cold.records.contains(key)
     }
 
     /// The encoded values.
@@ -112,13 +132,19 @@ impl Cells {
         prefix: &[u8],
         mut visit: impl FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), String> {
-        let mut cached = self.cache.iter().filter(|(key, _)| key.starts_with(prefix));
-        let goes_on = cached.all(|(key, cell)| cell.value().is_none_or(|value| visit(key, value)));
+        let hot = self.cache.iter().map(|(key, cell)| (key, cell.value()));
+        let cold = self
+            .cold
+            .records
+            .iter()
+            .map(|(key, bytes)| (key, bytes.get(1..)));
+        let mut cached = hot.chain(cold).filter(|(key, _)| key.starts_with(prefix));
+        let goes_on = cached.all(|(key, value)| value.is_none_or(|value| visit(key, value)));
         if !goes_on || self.backing.all_cached {
             return Ok(());
         }
         self.backing.scan(prefix, prefix, |key, value| {
-            self.backing.is_cached(key) || self.cache.search(key).is_some() || visit(key, value)
+            self.knows(key) || visit(key, value)
         })
     }
 
@@ -181,7 +207,7 @@ impl Cells {
         }
 
         let mut missing = keys.to_vec();
-        missing.retain(|key| self.cache.search(key).is_none() && !self.backing.is_cached(key));
+        missing.retain(|key| !self.knows(key));
         if missing.is_empty() {
             return;
         }
@@ -190,17 +216,18 @@ impl Cells {
         // After an error, the first row that lacks its cell meets that error itself.
         let _ = self.backing.get_many(&missing, |key, value| {
             let cell = Cell::loaded(value);
-            self.bytes += memory(key, &cell);
+            self.bytes += cell.memory(key);
             self.cache.insert(key, cell);
             self.cache.discount_use();
         });
     }
 
     pub(crate) fn into_cache(self) -> Garbage {
-        Box::new(self.cache)
+        Box::new((self.cache, self.cold))
     }
 
     pub(crate) fn drain(&mut self, changes: &mut Changes) {
+        self.cold.recount(&mut self.bytes);
         let mut deleted = Vec::new();
         self.cache.take_marked(|place, key, cell| {
             if !cell.dirty {
@@ -218,19 +245,21 @@ impl Cells {
     }
 
     pub(crate) fn count(&self, census: &mut Census) {
-        self.cache.count(census, memory);
+        self.cold.count(&self.cache, census);
     }
 
     pub(crate) fn evict(&mut self, eviction: &mut Eviction) {
-        let (table, filter) = (self.backing.prefix, Arc::clone(&eviction.filter));
+        let (table, hot, bytes) = (self.backing.prefix, &mut self.cache, &mut self.bytes);
+        let Some(filter) = eviction.filter.clone() else {
+            return self.cold.pack(hot, bytes, eviction, Cell::pack);
+        };
         let mut additions = filter.additions(&table);
         let (mut evicted, mut highest) = (0, None);
-        self.cache.evict(eviction, memory, |key, cell| {
+        self.cold.evict(hot, bytes, eviction, |key, cell| {
             if cell.exists {
                 additions.add(key);
             }
             raise(&mut highest, key);
-            self.bytes -= memory(key, cell);
             evicted += 1;
         });
         self.backing

@@ -1,9 +1,13 @@
 //! The ranges of one key's entries that have been read from the store.
 
 use super::Bytes;
+use super::packed::{put_part, take_part};
 
 /// Above all names.
 pub(super) const END: &[u8] = &[0xff];
+
+/// In a packed coverage, this stands in place of the number of ranges.
+const COMPLETE: u8 = u8::MAX;
 
 /// Within a covered range, the cache is authoritative: what it lacks does not exist.
 #[derive(Default)]
@@ -20,6 +24,39 @@ impl Coverage {
             is_complete,
             ranges: Vec::new(),
         }
+    }
+
+    pub(super) fn pack(&self, out: &mut Vec<u8>) {
+        assert!(self.len() < COMPLETE.into(), "only small keys are packed");
+        out.push(if self.is_complete {
+            COMPLETE
+        } else {
+            self.len() as u8
+        });
+        for (from, to) in &self.ranges {
+            put_part(out, from);
+            put_part(out, to);
+        }
+    }
+
+    /// Splits off what [`Self::pack`] has appended.
+    pub(super) fn unpack(bytes: &mut &[u8]) -> Self {
+        let count = *bytes.split_off_first().expect("it was packed");
+        let mut coverage = Self::new(count == COMPLETE);
+        if !coverage.is_complete {
+            coverage
+                .ranges
+                .extend((0..count).map(|_| (take_part(bytes).into(), take_part(bytes).into())));
+        }
+        coverage
+    }
+
+    /// Returns the length of the names that bound its ranges.
+    pub(super) fn name_bytes(&self) -> usize {
+        self.ranges
+            .iter()
+            .map(|(from, to)| from.len() + to.len())
+            .sum()
     }
 
     pub(super) fn is_complete(&self) -> bool {

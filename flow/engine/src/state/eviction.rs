@@ -1,4 +1,4 @@
-//! Chooses the keys that leave the caches.
+//! Chooses the keys that are packed, or that leave the caches.
 //!
 //! Each cached key has a rank, which grows with its uses. One threshold applies to all tables of a
 //! job, so a table with hot keys keeps them at the expense of one with cold keys.
@@ -10,13 +10,35 @@ use super::{Garbage, KeyFilter};
 /// The highest rank. An eviction halves it, so three evictions make any unused key cold.
 pub(super) const RANK_MAX: u8 = 7;
 
-/// The memory of the cached keys of each rank.
+/// What a pass does with the keys that it chooses.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Pack,
+    #[default]
+    Drop,
+}
+
+/// The memory of the keys of each rank that a pass may choose.
 #[derive(Default)]
-pub(crate) struct Census([usize; RANK_MAX as usize + 1]);
+pub(crate) struct Census {
+    pub(super) purpose: Purpose,
+    ranks: [usize; RANK_MAX as usize + 1],
+}
 
 impl Census {
+    pub(crate) fn new(purpose: Purpose) -> Self {
+        Self {
+            purpose,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.ranks.iter().sum()
+    }
+
     pub(super) fn add(&mut self, rank: u8, bytes: usize) {
-        self.0[usize::from(rank)] += bytes;
+        self.ranks[usize::from(rank)] += bytes;
     }
 }
 
@@ -27,22 +49,26 @@ pub(crate) struct Eviction {
     share: (i128, i128),
     /// The bytes at that rank that are still to drop, times the denominator.
     due: i128,
-    pub(super) filter: Arc<KeyFilter>,
+    /// The filter for the dropped keys. A pass that packs keys has none.
+    pub(super) filter: Option<Arc<KeyFilter>>,
     pub(crate) garbage: Vec<Garbage>,
 }
 
 impl Eviction {
     /// Plans to leave at most `target_bytes`.
-    pub(crate) fn new(census: &Census, target_bytes: usize, filter: Arc<KeyFilter>) -> Self {
-        let (mut rank, mut excess) = (0, census.0.iter().sum::<usize>());
-        excess = excess.saturating_sub(target_bytes);
-        while excess > census.0[rank] {
-            excess -= census.0[rank];
+    pub(crate) fn new(
+        census: &Census,
+        target_bytes: usize,
+        filter: Option<Arc<KeyFilter>>,
+    ) -> Self {
+        let (mut rank, mut excess) = (0, census.bytes().saturating_sub(target_bytes));
+        while excess > census.ranks[rank] {
+            excess -= census.ranks[rank];
             rank += 1;
         }
         Self {
             rank: rank as u8,
-            share: (excess as i128, census.0[rank].max(1) as i128),
+            share: (excess as i128, census.ranks[rank].max(1) as i128),
             due: 0,
             filter,
             garbage: Vec::new(),
@@ -51,7 +77,7 @@ impl Eviction {
 
     /// Starts a table. `census` has its keys alone.
     pub(super) fn enter(&mut self, census: &Census) {
-        self.due += census.0[usize::from(self.rank)] as i128 * self.share.0;
+        self.due += census.ranks[usize::from(self.rank)] as i128 * self.share.0;
     }
 
     /// Whether the next key of the table leaves. The oldest come first.

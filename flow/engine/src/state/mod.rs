@@ -6,12 +6,14 @@
 
 mod backlog;
 mod cells;
+mod cold;
 mod coverage;
 mod entries;
 mod entry;
 mod eviction;
 mod filter;
 mod name;
+mod packed;
 mod present;
 mod slots;
 mod sorted;
@@ -20,7 +22,7 @@ mod timers;
 
 pub(crate) use backlog::{BACKLOG_TABLE, Backlog, ERROR_TABLE};
 pub(crate) use cells::Cells;
-pub(crate) use eviction::{Census, Eviction};
+pub(crate) use eviction::{Census, Eviction, Purpose};
 pub(crate) use filter::KeyFilter;
 use flow_model::{Value, codec};
 pub(crate) use name::Name;

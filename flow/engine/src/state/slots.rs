@@ -244,7 +244,7 @@ impl<T> Slots<T> {
     }
 
     /// Removes the keys that `eviction` chooses, and visits them. The others move to the front in
-    /// their order, so that whole pages are freed.
+    /// their order, so that whole pages are freed. A key whose `size` is zero stays.
     pub(super) fn evict(
         &mut self,
         eviction: &mut Eviction,
@@ -263,7 +263,9 @@ impl<T> Slots<T> {
             let slot = self.slot_mut(Place(at as u32));
             if !slot.is_used {
                 continue;
-            } else if eviction.drops(rank(at, slot.uses), || size(&slot.key, &slot.value)) {
+            }
+            let bytes = size(&slot.key, &slot.value);
+            if bytes > 0 && eviction.drops(rank(at, slot.uses), || bytes) {
                 visit(&slot.key, &slot.value);
                 continue;
             }
@@ -283,7 +285,7 @@ impl<T> Slots<T> {
         }
         (self.free, self.last_found) = (Vec::new(), None);
         self.places.clear();
-        // An eviction halves the caches, so the table usually needs its size again.
+        // The table usually needs its size again.
         self.places.shrink_to(3 * kept, |it| spread(it.0));
         for place in (0..kept as u32).map(Place) {
             let hash = self.hash(self.key(place));
@@ -328,7 +330,6 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
-    use crate::state::KeyFilter;
 
     #[test]
     fn it_holds_what_a_map_holds_and_lists_each_marked_key_once() {
@@ -373,7 +374,7 @@ mod tests {
             if step % 7_000 == 0 {
                 let (mut census, target) = (Census::default(), rng.usize(..=slots.len()));
                 slots.count(&mut census, |_, _| 1);
-                let eviction = &mut Eviction::new(&census, target, KeyFilter::new(8).into());
+                let eviction = &mut Eviction::new(&census, target, None);
                 let remove = |key: &[u8], value: &_| assert_eq!(map.remove(key), Some(*value));
                 slots.evict(eviction, |_, _| 1, remove);
                 assert_eq!([slots.len(), map.len()], [target; 2]);

@@ -3,14 +3,14 @@
 //! The filter gets each evicted entry, its key, and its list: the key and the first byte of the
 //! name.
 
-use std::sync::Arc;
-
 use flow_model::codec;
 
+use super::cold::{Cached, Cold};
 use super::coverage::{Coverage, END};
 use super::entries::Entries;
 use super::filter::Additions;
 use super::name::Named as _;
+use super::packed::{RECORD_BYTES_MAX, put_part, take_part};
 use super::present::Present;
 use super::store::raise;
 use super::{
@@ -36,8 +36,47 @@ struct Group {
     bytes: usize,
 }
 
-fn memory(key: &[u8], group: &Group) -> usize {
-    ENTRY_BYTES + key.len() + group.bytes + group.covered.len() * NAME_BYTES
+impl Group {
+    /// Adds an entry as the store has it, and returns its memory.
+    fn adopt(&mut self, name: &[u8], value: &[u8]) -> usize {
+        self.entries.put(name, value, true);
+        let bytes = MEMBER_BYTES + name.len() + value.len();
+        self.bytes += bytes;
+        bytes
+    }
+
+    /// A preloaded key `is_whole` without saying so.
+    fn pack(&self, is_whole: bool, out: &mut Vec<u8>) {
+        match is_whole {
+            true => Coverage::new(true).pack(out),
+            false => self.covered.pack(out),
+        }
+        for (name, value) in self.entries.range(&[], END) {
+            put_part(out, name);
+            put_part(out, value);
+        }
+    }
+}
+
+impl Cached for Group {
+    fn memory(&self, key: &[u8]) -> usize {
+        ENTRY_BYTES + key.len() + self.bytes + self.covered.len() * NAME_BYTES
+    }
+
+    fn is_small(&self, key: &[u8]) -> bool {
+        self.memory(key) + self.covered.name_bytes() <= RECORD_BYTES_MAX
+    }
+
+    fn unpack(mut bytes: &[u8]) -> Self {
+        let mut group = Self {
+            covered: Coverage::unpack(&mut bytes),
+            ..Self::default()
+        };
+        while !bytes.is_empty() {
+            group.adopt(take_part(&mut bytes), take_part(&mut bytes));
+        }
+        group
+    }
 }
 
 /// A state table with an ordered map for each key, cached over the store.
@@ -45,6 +84,7 @@ pub(crate) struct Sorted {
     backing: Backing,
     /// Groups with dirty entries are marked.
     cache: Slots<Group>,
+    cold: Cold,
     deleted: Vec<Bytes>,
     /// The entry that the store was last found to lack. It is usually written next.
     absent: Option<Bytes>,
@@ -64,6 +104,7 @@ impl Sorted {
         Self {
             backing,
             cache: Slots::default(),
+            cold: Cold::default(),
             deleted: Vec::new(),
             absent: None,
             slack: 0,
@@ -77,12 +118,17 @@ impl Sorted {
 
     /// Whether no key has an entry, if that is known without the store.
     pub(crate) fn is_unused(&self) -> bool {
-        self.backing.all_cached && self.cache.len() == 0
+        self.backing.all_cached && self.cache.len() == 0 && self.cold.records.is_empty()
+    }
+
+    #[inline]
+    fn find(&mut self, key: &[u8]) -> Option<Place> {
+        self.cold.find(&mut self.cache, &mut self.bytes, key)
     }
 
     #[inline]
     fn cached(&mut self, key: &[u8]) -> Option<&Group> {
-        self.cache.find(key).map(|place| &self.cache[place])
+        self.find(key).map(|place| &self.cache[place])
     }
 
     /// Whether the cache has all entries of a key.
@@ -98,7 +144,7 @@ impl Sorted {
     /// Where the group of a key is. It is added if necessary.
     #[inline]
     fn place(&mut self, key: &[u8]) -> Place {
-        self.cache.find(key).unwrap_or_else(|| {
+        self.find(key).unwrap_or_else(|| {
             self.bytes += ENTRY_BYTES + key.len();
             let group = Group {
                 covered: Coverage::new(self.backing.is_cached(key)),
@@ -117,10 +163,7 @@ impl Sorted {
     fn adopt(&mut self, key: &[u8], name: &[u8], value: &[u8]) {
         let group = self.group(key);
         if group.entries.get(name).is_none() {
-            group.entries.put(name, value, true);
-            let bytes = MEMBER_BYTES + name.len() + value.len();
-            group.bytes += bytes;
-            self.bytes += bytes;
+            self.bytes += group.adopt(name, value);
         }
     }
 
@@ -270,7 +313,6 @@ impl Sorted {
     ) -> impl DoubleEndedIterator<Item = Named<'a>> + use<'a> {
         static NONE: Entries = Entries::Leaf(Vec::new());
         let entries = self
-            .cache
             .find(key)
             .map_or(&NONE, |place| &self.cache[place].entries);
         let reads = &mut self.reads;
@@ -436,7 +478,7 @@ impl Sorted {
         visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<(), String> {
         self.load_range(key, from, to)?;
-        let Some(place) = self.cache.find(key) else {
+        let Some(place) = self.find(key) else {
             return Ok(());
         };
         self.present.forget();
@@ -455,7 +497,7 @@ impl Sorted {
         });
         if group.entries.is_empty() {
             if self.backing.is_cached(key) {
-                self.bytes -= memory(key, group);
+                self.bytes -= group.memory(key);
                 self.cache.remove(place);
             } else {
                 // The empty group hides what the store may still have.
@@ -503,7 +545,11 @@ impl Sorted {
     }
 
     /// Whether the store may have entries of a list whose start is not loaded.
-    fn lacks_list(&self, key: &[u8], list: &[u8]) -> bool {
+    fn lacks_list(&mut self, key: &[u8], list: &[u8]) -> bool {
+        if self.cold.records.contains(key) {
+            self.find(key);
+            self.cache.discount_use();
+        }
         let is_covered = match self.cache.search(key) {
             Some(place) => self.cache[place].covered.contains(list),
             None => self.backing.is_cached(key),
@@ -520,10 +566,11 @@ impl Sorted {
     }
 
     pub(crate) fn into_cache(self) -> Garbage {
-        Box::new(self.cache)
+        Box::new((self.cache, self.cold))
     }
 
     pub(crate) fn drain(&mut self, changes: &mut Changes) {
+        self.cold.recount(&mut self.bytes);
         self.bytes -= self.deleted.len() * NAME_BYTES + std::mem::take(&mut self.slack);
         for key in std::mem::take(&mut self.deleted) {
             changes.push(&[&self.backing.prefix, &key], None);
@@ -536,12 +583,19 @@ impl Sorted {
     }
 
     pub(crate) fn count(&self, census: &mut Census) {
-        self.cache.count(census, memory);
+        self.cold.count(&self.cache, census);
     }
 
     pub(crate) fn evict(&mut self, eviction: &mut Eviction, key_columns: usize) {
         assert!(self.deleted.is_empty(), "caches are evicted between epochs");
-        let (table, filter) = (self.backing.prefix, Arc::clone(&eviction.filter));
+        self.present.forget();
+        let (table, hot, bytes) = (self.backing.prefix, &mut self.cache, &mut self.bytes);
+        let Some(filter) = eviction.filter.clone() else {
+            let is_whole = self.backing.all_cached;
+            return self
+                .cold
+                .pack(hot, bytes, eviction, |group, out| group.pack(is_whole, out));
+        };
         let (mut full, mut evicted, mut highest) = (Vec::new(), 0, None);
         let mut additions = filter.additions(&table);
         let add = |additions: &mut Additions<'_>, full: &[u8], key_length: usize| {
@@ -549,7 +603,7 @@ impl Sorted {
             additions.add(&full[..full.len().min(key_length + 1)]);
             additions.add(full);
         };
-        self.cache.evict(eviction, memory, |key, group| {
+        self.cold.evict(hot, bytes, eviction, |key, group| {
             let mut list = None;
             for (name, _) in group.entries.range(&[], END) {
                 evicted += 1;
@@ -564,7 +618,6 @@ impl Sorted {
             }
             evicted += 1;
             raise(&mut highest, key);
-            self.bytes -= memory(key, group);
         });
         if self.backing.all_cached && highest.is_some() {
             // Preloaded keys are whole without saying so.
@@ -576,7 +629,6 @@ impl Sorted {
         let add_stored = |full: &[u8]| add(&mut additions, full, key_length(full, key_columns));
         self.backing.fill_filter(&filter, evicted, add_stored);
         self.backing.evict(highest);
-        self.present.forget();
         self.absent = None;
     }
 }

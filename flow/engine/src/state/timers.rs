@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use flow_model::codec;
 
-use super::{Backing, Census, Changes, Eviction, Name, concat, ints};
+use super::{Backing, Census, Changes, Eviction, Name, Purpose, concat, ints};
 
 /// How many timers are read from the store at once.
 const PAGE: usize = 4_096;
@@ -46,6 +46,11 @@ impl Timers {
         if !self.stored.contains(&timer) && self.new.insert(timer) {
             self.bytes += TIMER_BYTES + key.len();
         }
+    }
+
+    /// Whether it is known to have no timer.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.unread.is_none() && self.first().is_none()
     }
 
     /// The first cached timer, and whether it is stored.
@@ -139,7 +144,9 @@ impl Timers {
     }
 
     pub(crate) fn count(&self, census: &mut Census) {
-        census.add(RANK, self.bytes);
+        if census.purpose == Purpose::Drop {
+            census.add(RANK, self.bytes);
+        }
     }
 
     /// Drops the latest timers.
@@ -148,6 +155,9 @@ impl Timers {
             self.new.is_empty() && self.fired.is_empty(),
             "caches are evicted between epochs"
         );
+        if eviction.filter.is_none() {
+            return;
+        }
         let mut census = Census::default();
         self.count(&mut census);
         eviction.enter(&census);

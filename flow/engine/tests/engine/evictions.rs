@@ -88,6 +88,34 @@ fn hot_keys_stay_while_cold_ones_pass_through() {
 }
 
 #[test]
+fn packed_keys_take_about_their_stored_size_and_cost_no_read() {
+    const KEYS: i64 = 6000;
+    for query in BY_KEY {
+        let (mut job, mut calm) = (Job::new(query), Job::new(query));
+        let reads = job.store_reads();
+        for (value, table) in (0..).zip(["a", "b", "a"]) {
+            for job in [&mut job, &mut calm] {
+                push_keys(job, table, 0..KEYS, value);
+                job.end_epoch();
+            }
+            job.engine.pack(0);
+        }
+        let stored: u64 = job.engine.operators().iter().map(|it| it.state_bytes).sum();
+        let [stored, packed, hot] = [
+            stored as usize,
+            job.engine.cache_bytes(),
+            calm.engine.cache_bytes(),
+        ]
+        .map(|it| it / KEYS as usize);
+        eprintln!("bytes for each key: {stored} stored, {packed} packed, {hot} hot");
+        assert!(packed < stored + 30, "{query}");
+        assert_eq!(job.store_reads(), reads, "{query}");
+        assert_eq!(job.stored(), calm.stored(), "{query}");
+        assert_eq!(job.finish(), calm.finish(), "{query}");
+    }
+}
+
+#[test]
 fn the_misses_of_a_batch_are_read_together() {
     for query in BY_KEY {
         let (mut job, mut calm) = (Job::new(query), Job::new(query));

@@ -105,7 +105,10 @@ fn a_tiny_cache_with_aborts_gives_the_results_and_the_state_of_an_unbounded_one(
                         tiny.evict_some(rng);
                         committed = (next, tiny.output.len());
                     }
-                    20..30 => tiny.end_epoch(),
+                    20..30 => {
+                        tiny.end_epoch();
+                        tiny.pack_some(rng);
+                    }
                     _ => {}
                 }
             }

@@ -251,12 +251,20 @@ impl Job {
         self.store.2.load(Relaxed)
     }
 
-    /// Evicts all keys, or a random part of them.
+    /// Packs and evicts all keys, or random parts of them.
     pub(crate) fn evict_some(&mut self, rng: &mut fastrand::Rng) {
         self.flush();
+        self.pack_some(rng);
         let target = self.engine.cache_bytes() * rng.usize(..8) / 8;
         self.engine.evict(target);
         assert!(self.engine.cache_bytes() <= target);
+        self.pack_some(rng);
+    }
+
+    /// Follows the end of an epoch, which the store need not have.
+    pub(crate) fn pack_some(&mut self, rng: &fastrand::Rng) {
+        self.engine
+            .pack(self.engine.cache_bytes() * rng.clone().usize(..4) / 3);
     }
 
     pub(crate) fn restart(&mut self, threads: usize) {

@@ -5,6 +5,7 @@ use flow_engine::{Changes, Engine};
 use flow_state::epoch::Epoch;
 use flow_state::{LocalStore, MemoryBudget, Result, clock};
 
+use super::cache_limit::CacheLimit;
 use super::committer::Committer;
 use super::intake::Downstream;
 use super::load::Load;
@@ -18,7 +19,7 @@ pub(super) struct EpochMemory<'a> {
     pub(super) store: &'a LocalStore,
     pub(super) budget: MemoryBudget,
     pub(super) output_max: usize,
-    pub(super) cache_bytes_at_start: &'a mut usize,
+    pub(super) cache: &'a mut CacheLimit,
     pub(super) rows_in: &'a mut u64,
     pub(super) splits_chunks: bool,
 }
@@ -27,7 +28,7 @@ impl EpochMemory<'_> {
     /// Whether the epoch has twice its limits. Up to there, it may wait for a place to end.
     pub(super) fn is_exhausted(&self, engine: &Engine) -> bool {
         self.outputs.buffered_bytes() > 2 * self.output_max
-            || engine.cache_bytes() > *self.cache_bytes_at_start + 2 * self.budget.state_growth()
+            || engine.cache_bytes() > self.cache.bytes_at_start + 2 * self.budget.state_growth()
     }
 
     /// Sends changed state and the sinks' rows to a transaction that stays open.
@@ -47,13 +48,13 @@ impl EpochMemory<'_> {
 
     /// Follows the submission of all changed state.
     pub(super) fn shrink_cache(&mut self, engine: &mut Engine) -> Result<()> {
-        if engine.cache_bytes() > self.budget.state_cache() {
+        if let Some(target) = self.cache.pack(engine, self.store) {
             // The engine may forget only what the store has.
             self.committer.wait()?;
             self.store.catch_up()?;
-            free_in_background(engine.evict(self.budget.state_cache() / 2));
+            free_in_background(engine.evict(target));
         }
-        *self.cache_bytes_at_start = engine.cache_bytes();
+        self.cache.bytes_at_start = engine.cache_bytes();
         Ok(())
     }
 }
