@@ -9,6 +9,7 @@ use flow_state::{Error, Result};
 use thalweg_client::{Client, NewTopic, OffsetAt, Topic};
 
 use crate::catalog::created::CreatedTopic;
+use crate::catalog::stored::announce_topic;
 use crate::job::Job;
 use crate::retention::{self, own_configs};
 use crate::state::changelog;
@@ -187,7 +188,10 @@ pub(crate) async fn open(
             created => created?,
         };
         match created {
-            Some(created) => record(client, &created).await,
+            Some(created) => {
+                announce_topic(client, name, &job.name).await;
+                record(client, &created).await;
+            }
             None if limits.is_some() => retention::adopt(client, name, &configs).await?,
             None => {}
         }
@@ -214,6 +218,7 @@ async fn record(client: &Arc<Client>, topic: &CreatedTopic) {
 pub struct EarlierResult {
     /// The name of the topic.
     pub topic: String,
+    job: String,
     partitions: Option<usize>,
     replicas: Option<usize>,
     configs: Vec<(String, String)>,
@@ -248,6 +253,7 @@ impl EarlierResult {
             configs.extend(needed.iter().map(|it| (it.0.to_owned(), it.1.to_owned())));
             results.push(Self {
                 topic: topic.to_owned(),
+                job: job.name.clone(),
                 partitions: partitions.map(|all| all.len()),
                 replicas: partitions.and_then(|all| all.iter().map(|it| it.replicas.len()).min()),
                 configs,
@@ -275,6 +281,7 @@ impl EarlierResult {
             configs: &configs,
         };
         let id = client.ensure_topic(&empty).await?.id.to_string();
+        announce_topic(client, &self.topic, &self.job).await;
         if let Some(mut created) = created {
             created.id = id;
             if self.has_subjects {

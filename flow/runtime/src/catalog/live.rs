@@ -18,12 +18,22 @@ use super::records::Records;
 use super::sample::Sample;
 use super::topic::{DELAY_SECONDS, TIMESTAMP, TopicDefinition};
 use super::{JobTableEntry, Rights, TOPICS_SCHEMA, is_internal, lock, readable};
+use crate::job::BadRecord;
 
 /// The number of records that are sampled at each end of a topic. A wider type costs a job a
 /// replay, so it looks at more than a query does.
 const SAMPLE_RECORDS: usize = 50_000;
 /// The same number for a job that only looks for changes of its inputs.
 const RESAMPLED_RECORDS: usize = 1000;
+
+/// For whom a topic is sampled.
+#[derive(Clone, Copy)]
+pub(crate) enum Sampling<'a> {
+    /// A new job.
+    First,
+    /// A job that already reads it, and may have stopped at a record.
+    Again(Option<&'a BadRecord>),
+}
 
 /// A table as it is now.
 pub(crate) struct Current {
@@ -118,13 +128,13 @@ impl LiveCatalog {
         self.client.get_or_try_init(connect).await
     }
 
-    /// Looks up a table. A job that already reads it passes its `error`, which may be empty.
+    /// Looks up a table.
     pub(crate) fn find(
         &self,
         schema: Option<&str>,
         name: &str,
         access: Access,
-        error: Option<&str>,
+        sampling: Sampling<'_>,
     ) -> Result<Option<Found>> {
         let unreachable = |cause| format!("{}: {cause}", Self::UNREACHABLE);
         let client = wait(self.client()).map_err(unreachable)?;
@@ -152,6 +162,7 @@ impl LiveCatalog {
                     &view.table.to_table(name)?,
                     &view.query,
                     &view.picked,
+                    &view.known,
                 ))))
             }
             ([table], _) if access == Access::Read || table.is_standalone => {
@@ -169,7 +180,7 @@ impl LiveCatalog {
                 Err(format!("it holds the results of job '{}'", owned.job).into())
             }
             _ if is_topic => Ok(self
-                .topic(client, (schema, name), access, error)?
+                .topic(client, (schema, name), access, sampling)?
                 .map(Found::Table)),
             _ => Ok(None),
         }
@@ -203,17 +214,17 @@ impl LiveCatalog {
         client: &Arc<Client>,
         (schema, name): (Option<&str>, &str),
         access: Access,
-        error: Option<&str>,
+        sampling: Sampling<'_>,
     ) -> Result<Option<Current>> {
         let (records, sample) = (Records::new(Arc::clone(client), 0), Mutex::default());
-        let count = error.map_or(SAMPLE_RECORDS, |_| RESAMPLED_RECORDS);
+        let count = match sampling {
+            Sampling::First => SAMPLE_RECORDS,
+            Sampling::Again(_) => RESAMPLED_RECORDS,
+        };
         wait(Sample::update(&sample, &records, name, count))?;
-        wait(Sample::add_failed(
-            &sample,
-            &records,
-            error.unwrap_or_default(),
-            count,
-        ))?;
+        if let Sampling::Again(Some(record)) = sampling {
+            wait(Sample::add_from(&sample, &records, record, count))?;
+        }
         let schemas = self.rights.as_deref().map(Rights::schemas);
         let infer = || TopicDefinition::infer(name, &sample, &self.cluster, schemas.as_ref());
         let definition = tokio::task::block_in_place(infer)?;
@@ -253,7 +264,7 @@ impl Catalog for LiveCatalog {
         name: &str,
         access: Access,
     ) -> Result<Option<String>, String> {
-        let found = self.find(schema, name, access, None).map(|it| {
+        let found = self.find(schema, name, access, Sampling::First).map(|it| {
             it.map(|found| match found {
                 Found::Table(table) => table.declaration(),
                 Found::View(text) => text,

@@ -5,6 +5,8 @@ pub mod created;
 mod dialect;
 #[doc(hidden)]
 pub mod fixtures;
+#[cfg(test)]
+mod fuzzing;
 mod iceberg;
 mod json_shape;
 mod live;
@@ -34,7 +36,7 @@ use thalweg_client::Client;
 pub use dialect::{dialect, set_dialect};
 pub use iceberg::iceberg_declaration;
 pub use live::LiveCatalog;
-pub(crate) use live::{Current, Found};
+pub(crate) use live::{Current, Found, Sampling};
 pub(crate) use outputs::Outputs;
 pub(crate) use pinned::PinnedCatalog;
 

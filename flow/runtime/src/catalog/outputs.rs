@@ -39,6 +39,9 @@ struct Claimed {
     earlier: BTreeSet<String>,
     /// The topics whose tables the source no longer captures.
     retired: BTreeSet<String>,
+    /// The topics whose states say that an earlier run has set records aside. Any producer can name
+    /// this job in a state, so one counts only when the job writes its topic.
+    set_aside_in: BTreeSet<String>,
     unwritten: Entries,
     /// Whether the last write has met an outage. One that was refused waits for the next renewal.
     is_interrupted: bool,
@@ -48,6 +51,7 @@ impl Claimed {
     fn add(&mut self, topic: &str, definition: Option<(String, String)>) {
         if !self.standalone.contains(topic) {
             self.topics.insert(topic.to_owned());
+            self.state.caveats.has_set_aside |= self.set_aside_in.contains(topic);
             let mut state = self.state.clone();
             if self.retired.contains(topic) {
                 state.activity = Activity::Retired;
@@ -75,13 +79,15 @@ impl Claimed {
 }
 
 impl Outputs {
-    /// Follows each claim of the job. `caveats` gets those of its last run, if they are known.
+    /// Follows each claim of the job. `caveats` gets those of its last run, if they are known
+    /// and it `keeps_results`.
     pub(crate) async fn open(
         &self,
         client: &Arc<Client>,
         (job, run): (&str, u64),
         tables: Option<&PublishedTables>,
         inputs: &BTreeSet<String>,
+        keeps_results: bool,
         caveats: impl AsyncFnOnce(Option<Caveats>) -> Caveats,
     ) -> Result<()> {
         let mut slot = self.claimed.lock().await;
@@ -93,16 +99,24 @@ impl Outputs {
         let mut written = own.iter().filter(|(topic, _)| {
             definitions
                 .as_ref()
-                .is_none_or(|it| it.contains_key(**topic))
+                .is_some_and(|it| it.contains_key(**topic))
         });
         let earlier = slot
             .as_ref()
             .map(|it| &it.state)
             .or(written.find_map(|it| it.1.state.as_ref()));
-        let caveats = caveats(earlier.map(|it| it.caveats.clone())).await;
+        let caveats = caveats(
+            earlier
+                .filter(|_| keeps_results)
+                .map(|it| it.caveats.clone()),
+        )
+        .await;
         self.caveats.send_replace(caveats.clone());
         let is_standalone =
             |it: &Stored| it.definition.as_ref().is_some_and(|it| it.writer.is_none());
+        let has_set_aside = |it: &Stored| {
+            keeps_results && it.state.as_ref().is_some_and(|it| it.caveats.has_set_aside)
+        };
         let claimed = slot.insert(Claimed {
             client: Arc::clone(client),
             state: State {
@@ -121,6 +135,11 @@ impl Outputs {
                 .collect(),
             earlier: own.keys().map(|it| (*it).clone()).collect(),
             retired: BTreeSet::new(),
+            set_aside_in: own
+                .iter()
+                .filter(|it| has_set_aside(it.1))
+                .map(|it| (*it.0).clone())
+                .collect(),
             unwritten: Entries::new(),
             is_interrupted: false,
         });
@@ -179,6 +198,7 @@ impl Outputs {
         };
         let retired = &(&claimed.topics | &claimed.earlier) - current;
         let changed = &retired ^ &claimed.retired;
+        claimed.set_aside_in.retain(|it| current.contains(it));
         claimed.retired = retired;
         for topic in &changed {
             claimed.add(topic, None);

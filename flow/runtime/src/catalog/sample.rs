@@ -10,13 +10,14 @@ use flow_kafka::table::CHANGES_HEADER;
 use flow_model::Field;
 use flow_state::{Error, Result, clock};
 use futures::TryStreamExt;
-use thalweg_client::{Fetched, OffsetAt, TopicPartition};
+use thalweg_client::{Fetched, OffsetAt};
 
 use super::json_shape::{JsonShape, as_columns};
 use super::lock;
 use super::records::{Extent, Records};
 use super::stored;
 use super::typed::Newest;
+use crate::job::BadRecord;
 
 const PARTITIONS_MAX: usize = 8;
 /// How long a topic is searched for its first value, if its ends have none.
@@ -145,29 +146,21 @@ impl Sample {
         Ok(())
     }
 
-    /// Adds `count` records from the place of this topic that the error of a job names.
-    pub(super) async fn add_failed(
+    /// Adds `count` records from `first` on, if that is in this topic.
+    pub(super) async fn add_from(
         sample: &Mutex<Self>,
         records: &Arc<Records>,
-        error: &str,
+        first: &BadRecord,
         count: usize,
     ) -> Result<()> {
         let Some(mut extent) = lock(sample).extent.clone() else {
             return Ok(());
         };
-        for (index, range) in &mut extent.ranges {
-            let place = format!(
-                "{} offset ",
-                TopicPartition::new(Arc::clone(&extent.topic), *index)
-            );
-            let digits = error
-                .split_once(&place)
-                .and_then(|it| it.1.split(|c: char| !c.is_ascii_digit()).next());
-            range.start = range
-                .start
-                .max(digits.and_then(|it| it.parse().ok()).unwrap_or(range.end));
+        extent.ranges.retain(|index, range| {
+            range.start = range.start.max(first.offset);
             range.end = range.end.min(range.start.saturating_add(count as i64));
-        }
+            format!("{}-{index}", extent.topic) == first.partition
+        });
         let mut chunks = records.read(extent);
         while let Some(chunk) = chunks.try_next().await? {
             lock(sample).learn(&chunk)?;

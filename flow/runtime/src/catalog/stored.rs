@@ -15,6 +15,9 @@ use crate::state::tables::{PublishedTable, PublishedTables};
 /// How often a running job stores its state although that has not changed.
 pub(super) const RENEWAL_MS: i64 = 300_000;
 
+/// Why a table is incomplete before its job runs.
+pub const STARTING: &str = "it is starting";
+
 /// The job that writes a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Writer {
@@ -186,6 +189,19 @@ pub struct State {
 }
 
 impl State {
+    /// Returns the state of a table whose job has yet to be claimed.
+    pub fn starting(job: &str) -> Self {
+        Self {
+            writer: Writer::of(job),
+            at_ms: clock::now_ms(),
+            caveats: Caveats {
+                incomplete: Some(STARTING.to_owned()),
+                ..Caveats::default()
+            },
+            ..Self::default()
+        }
+    }
+
     /// Whether a running job should have stored it again by now.
     pub fn is_overdue(&self) -> bool {
         clock::now_ms().saturating_sub(self.at_ms) > 2 * RENEWAL_MS
@@ -206,17 +222,9 @@ fn state_of(entries: &BTreeMap<String, String>) -> Option<State> {
 /// Reads the entries of one topic, or of all.
 pub(super) async fn read(client: &Client, topic: Option<&str>) -> Result<BTreeMap<String, Stored>> {
     let all = client.table_entries(topic).await?.into_iter();
-    let parsed = all.map(|(topic, entries)| {
-        let definition = entries
-            .get(DEFINITION)
-            .and_then(|it| serde_json::from_str(it).ok());
-        let stored = Stored {
-            definition: definition.filter(|it: &Definition| it.is_confined_to(&topic)),
-            state: state_of(&entries),
-        };
-        (topic, stored)
-    });
-    Ok(parsed.collect())
+    Ok(all
+        .map(|(topic, entries)| (topic.clone(), Stored::parse(&topic, &entries)))
+        .collect())
 }
 
 /// Returns the states of a topic and of all from which it is computed, by topic.
@@ -233,6 +241,15 @@ pub(crate) async fn captured(client: &Client, topic: &str) -> Result<Option<(Cap
     Ok(stored.and_then(|it| it.definition?.captured))
 }
 
+/// Keeps the new topic of a job's table from passing for an empty table. During an outage of the
+/// controller, the job stores its state later.
+pub(crate) async fn announce_topic(client: &Client, topic: &str, job: &str) {
+    let state = [entry(STATE, Some(&State::starting(job)))];
+    let _ = client
+        .set_table_entries(&[(topic.to_owned(), state.into())].into())
+        .await;
+}
+
 /// Encodes an entry, or its removal.
 pub(super) fn entry(key: &str, value: Option<&impl Serialize>) -> (String, String) {
     let text = value.map(|it| serde_json::to_string(it).expect("its keys are strings"));
@@ -240,6 +257,16 @@ pub(super) fn entry(key: &str, value: Option<&impl Serialize>) -> (String, Strin
 }
 
 impl Stored {
+    pub(super) fn parse(topic: &str, entries: &BTreeMap<String, String>) -> Self {
+        let definition = entries
+            .get(DEFINITION)
+            .and_then(|it| serde_json::from_str(it).ok());
+        Self {
+            definition: definition.filter(|it: &Definition| it.is_confined_to(topic)),
+            state: state_of(entries),
+        }
+    }
+
     /// Returns the job that has last written the topic, unless that is retired.
     pub(super) fn writer(&self) -> Option<&Writer> {
         let state = self

@@ -9,8 +9,8 @@ use std::time::Duration;
 use flow_state::{Error, Result, clock};
 use tokio::sync::watch;
 
-use super::JobStatus;
 use super::change::UpgradeStatus;
+use super::{BadRecord, JobStatus};
 use crate::catalog::Outputs;
 use crate::retention::Warnings;
 
@@ -22,6 +22,8 @@ pub(crate) struct Control {
     pub(crate) upgrade: watch::Sender<Option<UpgradeStatus>>,
     pub(crate) warnings: Warnings,
     pub(crate) outputs: Outputs,
+    /// The record at which the job or its replay has last failed.
+    pub(crate) bad_record: watch::Sender<Option<BadRecord>>,
 
     /// Why the committed results may equal no state of the job's input.
     pub(crate) incomplete: watch::Sender<Option<String>>,

@@ -37,6 +37,8 @@ pub use environment::{ConnectorOptions, Environment, cache_directory, java_progr
 pub use name::{check_name, legal_name};
 pub use operator_log::{LogLine, OperatorLog};
 pub use operators::Bundle;
+#[doc(hidden)]
+pub use status::BadRecord;
 pub use status::{JobStatus, OperatorStatus, Phase, SourceStatus};
 
 /// A planned script.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use flow_connect::tables::capabilities;
 use flow_connector_api::table::ConsoleAccess;
@@ -17,6 +18,9 @@ use super::limits::Limits;
 use super::losses::Losses;
 use super::settings::{describe, if_allowed};
 use super::warnings::Warnings;
+
+/// A job that has run for a while without a warning checks its tables this seldom.
+const QUIET_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// Returns the topics of `cluster` that a table lists by name.
 pub(crate) fn topics_of<'a>(table: &'a Table, cluster: &ClusterConfig) -> Vec<&'a str> {
@@ -121,10 +125,17 @@ pub(crate) async fn watch_tables(job: String, plan: Arc<Plan>, home: Cluster, wa
         losses: Losses::default(),
         described: BTreeMap::new(),
     };
+    let opened = clock::now();
     loop {
         let started = clock::now();
         let found = watch.check(&plan).await;
-        tokio::time::sleep(warnings.update(&job, found, started)).await;
+        // Somebody who follows a warning should soon see it go.
+        let is_quiet = found.as_ref().is_ok_and(Vec::is_empty);
+        let mut pause = warnings.update(&job, found, started);
+        if is_quiet {
+            pause = pause.max((opened.elapsed() / 4).min(QUIET_PAUSE_MAX));
+        }
+        tokio::time::sleep(pause).await;
     }
 }
 

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::catalog::Outputs;
 use crate::catalog::records::Records;
-use crate::catalog::stored::{Activity, Caveats};
+use crate::catalog::stored::{Activity, Caveats, STARTING};
 use crate::job::{Control, Job, JobStatus, Phase};
 use crate::retention::expired_inputs;
 use crate::state::tables::PublishedTables;
@@ -24,7 +24,6 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// An outage delays the end of a job by at most this time.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-const STARTING: &str = "it is starting";
 
 /// Where the rows in a job's tables come from when it starts.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,7 +56,6 @@ pub(super) async fn open(
     outputs: &Outputs,
 ) -> Result<()> {
     let caveats = async |earlier: Option<Caveats>| {
-        let earlier = earlier.filter(|_| results == Results::Kept);
         let may_lack_rows =
             results != Results::Kept || earlier.as_ref().is_some_and(|it| it.lacks_expired_rows);
         Caveats {
@@ -80,6 +78,7 @@ pub(super) async fn open(
             (&job.name, run),
             tables,
             &job.input_topics(&home.config),
+            results == Results::Kept,
             caveats,
         )
         .await

@@ -15,7 +15,7 @@ use flow_state::{Checkpoints, LocalStore, Result, clock};
 use super::frontier::ENDED;
 use super::intake::{Downstream, EngineIntake};
 use super::leading_records::LeadingRecords;
-use crate::job::SourceStatus;
+use crate::job::{BadRecord, SourceStatus};
 
 /// How long the other partitions wait for the records of the one with the lowest watermark.
 const ALIGNMENT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -231,6 +231,26 @@ impl Inputs {
     pub(super) fn incomplete(&self) -> Option<String> {
         self.sources()
             .find_map(|(table, it)| Some(format!("it is {} `{table}`", it.incomplete()?)))
+    }
+
+    /// Returns the record at which a read has failed, if that could not be decoded.
+    pub(super) fn bad_record(&self, source: usize, partition: usize) -> Option<BadRecord> {
+        let source = self.0[source].source.as_ref()?;
+        Some(BadRecord {
+            offset: source.bad_offset()?,
+            partition: source.partition_name(partition).to_owned(),
+        })
+    }
+
+    /// Whether a watermark may advance without a record, because a partition becomes idle.
+    pub(super) fn follow_clock(&self) -> bool {
+        let timed = self
+            .0
+            .iter()
+            .filter(|it| it.has_watermark && it.idle_timeout.is_some());
+        timed
+            .flat_map(|it| &it.partitions)
+            .any(|it| it.activity == Activity::Active)
     }
 
     pub(super) fn suspected_losses(&self) -> Vec<String> {

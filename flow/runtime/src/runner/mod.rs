@@ -4,6 +4,8 @@ mod allocators;
 mod announcer;
 mod audit;
 mod boundaries;
+mod cache_limit;
+mod cache_shares;
 mod claimant;
 mod collectors;
 mod committer;
@@ -49,7 +51,7 @@ use crate::catalog::stored::Caveats;
 use crate::change::{Change, Reset, UpgradeStatus, beginning};
 use crate::connector_file::Claim;
 use crate::handover::replay::Replay;
-use crate::job::{Control, Environment, Job, JobStatus, Phase};
+use crate::job::{BadRecord, Control, Environment, Job, JobStatus, Phase};
 use crate::result_topics;
 use crate::retention::{Warnings, watch_tables};
 use crate::state::changelog::Changelog;
@@ -90,6 +92,7 @@ pub struct RunningJob {
     warnings: Warnings,
     incomplete: watch::Receiver<Option<String>>,
     suspected_losses: watch::Receiver<Vec<String>>,
+    bad_record: watch::Receiver<Option<BadRecord>>,
     announcer: Announcer,
     recent: Mutex<Recent>,
     thread: JoinHandle<()>,
@@ -114,6 +117,7 @@ impl RunningJob {
 
         let control = Control::default();
         let warnings = control.warnings.clone();
+        let bad_record = control.bad_record.subscribe();
         let incomplete = control.incomplete.subscribe();
         let suspected_losses = control.suspected_losses.subscribe();
         let (stop, status, upgrade) = (
@@ -147,6 +151,7 @@ impl RunningJob {
             warnings,
             incomplete,
             suspected_losses,
+            bad_record,
             announcer,
             recent: Mutex::default(),
             thread: thread.map_err(|cause| format!("cannot start a thread: {cause}"))?,
@@ -184,6 +189,12 @@ impl RunningJob {
     #[doc(hidden)]
     pub fn suspected_losses(&self) -> Vec<String> {
         self.suspected_losses.borrow().clone()
+    }
+
+    /// Returns the record at which the job or its replay has last failed.
+    #[doc(hidden)]
+    pub fn bad_record(&self) -> Option<BadRecord> {
+        self.bad_record.borrow().clone()
     }
 
     /// Returns what the readers of the job's tables are told while it runs.

@@ -14,6 +14,7 @@ use flow_state::{LocalStore, MemoryBudget, Result, clock};
 
 use super::allocators::{self, KeptPages};
 use super::boundaries::{Boundaries, Ending, Facts};
+use super::cache_limit::CacheLimit;
 use super::committer::Committer;
 use super::dropped::DroppedRows;
 use super::frontier::Frontier;
@@ -40,6 +41,8 @@ const TICK: Duration = Duration::from_millis(40);
 /// A job over topics is woken by its input, so its tick grows to this share of its idle time.
 const IDLE_TICK_SHARE: u32 = 20;
 const IDLE_TICK_MAX: Duration = Duration::from_millis(500);
+/// The limit of the tick if no result depends on the wall clock.
+const TIMELESS_TICK_MAX: Duration = Duration::from_secs(5);
 /// A stop waits for the end of a source transaction until that has taken this long.
 const STOP_DELAY_MAX: Duration = Duration::from_secs(5);
 const STATUS_INTERVAL: Duration = Duration::from_millis(500);
@@ -71,7 +74,7 @@ pub(super) struct Pipeline<'a> {
     memory: MemoryBudget,
     epoch_max: Duration,
     epoch_started: Instant,
-    cache_bytes_at_start: usize,
+    cache: CacheLimit,
     rows_in: u64,
     reported: Instant,
     /// The value of [`stored::RELEASING`].
@@ -153,7 +156,7 @@ impl<'a> Pipeline<'a> {
             memory,
             epoch_max: job.epoch_max.max(EPOCH_MIN),
             epoch_started: clock::now(),
-            cache_bytes_at_start: 0,
+            cache: CacheLimit::new(memory),
             rows_in: 0,
             goal: None,
             sweeper: Sweeper::default(),
@@ -245,7 +248,7 @@ impl<'a> Pipeline<'a> {
             self.memory.state_cache() / 2
         };
         self.engine.preload(preloaded)?;
-        self.cache_bytes_at_start = self.engine.cache_bytes();
+        self.cache.bytes_at_start = self.engine.cache_bytes();
         if self.goal.is_none() {
             self.boundaries.learn_from_last_run(control);
         }
@@ -308,7 +311,11 @@ impl<'a> Pipeline<'a> {
                         // Time spent idle does not count as being behind.
                         self.epoch_started = self.epoch_started.max(clock::now() - EPOCH_MIN);
                     }
-                    self.read(source, partition)?;
+                    self.read(source, partition).inspect_err(|_| {
+                        control
+                            .bad_record
+                            .send_replace(self.inputs.bad_record(source, partition));
+                    })?;
                 }
                 Next::Behind => {}
                 Next::CaughtUp => (epoch_length, rows_when_caught_up) = (TICK, self.rows_in),
@@ -476,7 +483,7 @@ impl<'a> Pipeline<'a> {
             committer: &mut self.committer,
             store: &self.store,
             budget: self.memory,
-            cache_bytes_at_start: &mut self.cache_bytes_at_start,
+            cache: &mut self.cache,
             rows_in: &mut self.rows_in,
         };
         (memory, &mut self.engine, &mut self.inputs)
@@ -551,7 +558,12 @@ impl<'a> Pipeline<'a> {
             .active_at
             .filter(|_| !has_input && self.boundaries.incomplete.is_none());
         match idle_since.map(|it| it.elapsed() / IDLE_TICK_SHARE) {
-            Some(tick) if tick > TICK => tick.min(IDLE_TICK_MAX),
+            Some(tick) if tick > TICK => {
+                match self.engine.follows_clock() || self.inputs.follow_clock() {
+                    true => tick.min(IDLE_TICK_MAX),
+                    false => tick.min(TIMELESS_TICK_MAX),
+                }
+            }
             _ if remaining.is_zero() => TICK,
             _ => remaining.min(TICK),
         }
@@ -583,7 +595,7 @@ impl<'a> Pipeline<'a> {
     fn is_full(&self) -> bool {
         self.outputs.buffered_bytes() + self.inputs.buffered_bytes() > self.output_max()
             || self.committer.has_enough(self.rows_in + self.outputs.rows)
-            || self.engine.cache_bytes() > self.cache_bytes_at_start + self.memory.state_growth()
+            || self.engine.cache_bytes() > self.cache.bytes_at_start + self.memory.state_growth()
     }
 
     fn end_epoch(&mut self, is_last: bool, control: &Control) -> Result<()> {

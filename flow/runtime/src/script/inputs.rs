@@ -8,8 +8,8 @@ use flow_state::Result;
 use flow_state::cluster::ClusterConfig;
 
 use super::Script;
-use crate::catalog::{Current, Found, LiveCatalog};
-use crate::job::Job;
+use crate::catalog::{Current, Found, LiveCatalog, Sampling};
+use crate::job::{BadRecord, Job};
 use crate::state::tables::PublishedTable;
 
 /// Why a job may need other definitions although none has changed.
@@ -18,8 +18,8 @@ use crate::state::tables::PublishedTable;
 pub enum Trouble {
     /// It waits for the end of an outage, which says nothing about its records.
     Outage,
-    /// It has stopped with this error, which may name a record.
-    Failure(String),
+    /// It has stopped with an error, perhaps at a record.
+    Failure(Option<BadRecord>),
     /// It has set this many records aside.
     DeadLetters(u64),
     /// Its user replaces it, perhaps because its types no longer fit.
@@ -186,16 +186,16 @@ impl Script {
         live: &LiveCatalog,
         trouble: Option<&Trouble>,
     ) -> Result<Option<Self>> {
-        let (must_widen, error) = match trouble {
-            None | Some(Trouble::Outage) => (false, ""),
-            Some(Trouble::Failure(error)) => (true, error.as_str()),
-            Some(Trouble::DeadLetters(_) | Trouble::Replacement) => (true, ""),
+        let (must_widen, bad_record) = match trouble {
+            None | Some(Trouble::Outage) => (false, None),
+            Some(Trouble::Failure(record)) => (true, record.as_ref()),
+            Some(Trouble::DeadLetters(_) | Trouble::Replacement) => (true, None),
         };
         self.with_inputs(job, must_widen, |schema, name, stored| {
             if trouble.is_none() && stored.contains(ROW_PER_RECORD) {
                 return Ok(None);
             }
-            match live.find(schema, name, Access::Read, Some(error)) {
+            match live.find(schema, name, Access::Read, Sampling::Again(bad_record)) {
                 // The name has become ambiguous, which does not concern a job that knows the topic.
                 Err(flow_state::Error::Failed(_)) => Ok(None),
                 Err(error) => Err(error),

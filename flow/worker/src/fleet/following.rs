@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use flow_runtime::catalog::LiveCatalog;
 use flow_runtime::change::{ChangeFlags, UpgradeStatus, has_replaced_input};
-use flow_runtime::job::{Environment, Job, JobStatus, Phase};
+use flow_runtime::job::{BadRecord, Environment, Job, JobStatus, Phase};
 use flow_runtime::runner::STACK_BYTES;
 use flow_runtime::script::Trouble;
 use flow_runtime::state::changelog;
@@ -52,15 +52,20 @@ pub(super) struct Following {
 }
 
 impl Following {
-    pub(super) fn note(&self, status: &JobStatus, upgrade: Option<&UpgradeStatus>) {
+    pub(super) fn note(
+        &self,
+        status: &JobStatus,
+        upgrade: Option<&UpgradeStatus>,
+        bad_record: Option<BadRecord>,
+    ) {
         let set_aside = status.sources.iter().map(|it| it.dead_letters).sum();
         let now = match (
             upgrade.and_then(|it| it.error.as_ref()),
             &status.error,
             status.phase,
         ) {
-            (Some(error), ..) | (None, Some(error), Phase::Running | Phase::Failed) => {
-                Some(Trouble::Failure(error.clone()))
+            (Some(_), ..) | (None, Some(_), Phase::Running | Phase::Failed) => {
+                Some(Trouble::Failure(bad_record))
             }
             (None, Some(_), _) => Some(Trouble::Outage),
             (None, None, _) => (set_aside > 0).then_some(Trouble::DeadLetters(set_aside)),
