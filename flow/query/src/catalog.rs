@@ -6,10 +6,11 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use flow_model::{Field, SourceType, Value};
 use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 
 use crate::error::code;
 use crate::system::SystemTable;
-use crate::{Error, Predicate, Result, RowFilter, View, ViewText};
+use crate::{Chunk, Error, Predicate, Result, RowFilter, View, ViewText};
 
 pub(crate) const DATABASE: &str = "thalweg";
 /// A name in this schema is looked up in all schemas.
@@ -33,6 +34,15 @@ pub struct TableName {
     pub name: String,
 }
 
+/// When the notices about a query's tables are collected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Moment {
+    /// Before it starts. The catalog may wait for a table to become complete.
+    Before,
+    /// After it has started to read.
+    After,
+}
+
 /// A changing set of tables.
 #[async_trait]
 pub trait Catalog: Send + Sync {
@@ -42,7 +52,7 @@ pub trait Catalog: Send + Sync {
     async fn open(&self, name: &TableName) -> Result<Arc<dyn Table>>;
     /// Returns what a reader of a listed table should know, such as that its job has failed.
     #[doc(hidden)]
-    async fn notices(&self, _name: &TableName) -> Vec<String> {
+    async fn notices(&self, _name: &TableName, _moment: Moment) -> Vec<String> {
         Vec::new()
     }
     /// Returns the listed tables that a query defines.
@@ -96,8 +106,18 @@ pub trait Table: Send + Sync {
     fn source_type(&self, _column: usize) -> Option<SourceType> {
         None
     }
+    /// Whether SQL has declared its types, so that `DECIMAL(38, 18)` may stand for a plain `numeric`.
+    #[doc(hidden)]
+    fn has_sql_types(&self) -> bool {
+        false
+    }
     /// Its current rows, read no faster than they are consumed.
     fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, Result<Rows>>;
+    /// As [`Self::scan`], but a table that can decode into columns does so.
+    #[doc(hidden)]
+    fn scan_chunks(self: Arc<Self>, scan: Scan) -> BoxStream<'static, Result<Chunk>> {
+        self.scan(scan).map_ok(Chunk::Rows).boxed()
+    }
 }
 
 /// What a query needs of a table. The table may return more.

@@ -6,14 +6,75 @@ use datafusion::arrow::array::{
     ArrayRef, BinaryArray, BooleanArray, ListArray, MapArray, NullArray, PrimitiveArray,
     RecordBatch, RecordBatchOptions, StringArray, StructArray,
 };
-use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
+use datafusion::arrow::buffer::{Buffer, NullBuffer, OffsetBuffer};
 use datafusion::arrow::datatypes::{self as arrow, ArrowPrimitiveType, Schema};
+use flow_model::column::{Buffers, Column};
 use flow_model::{DataType, Field, Value};
 
 use crate::error::code;
-use crate::{Error, Result};
+use crate::{Error, Result, Rows};
 
 pub(crate) const ZONE: &str = "UTC";
+
+/// A part of a table.
+pub enum Chunk {
+    /// Its rows.
+    Rows(Rows),
+    /// The number of its rows, and a column for each field that is in use.
+    Columns(usize, Vec<Option<Column>>),
+}
+
+impl Chunk {
+    /// Returns its rows, in which a field without a column is NULL.
+    pub fn into_rows(self) -> Rows {
+        match self {
+            Self::Rows(rows) => rows,
+            Self::Columns(count, all) => {
+                let values = |row| {
+                    all.iter()
+                        .map(move |it| it.as_ref().map_or(Value::Null, |it| it.value(row)))
+                };
+                (0..count).map(|row| values(row).collect()).collect()
+            }
+        }
+    }
+
+    pub(crate) fn project(self, fields: &[Field], columns: &[usize]) -> Result<RecordBatch> {
+        match self {
+            Self::Rows(rows) => project(fields, columns, &rows),
+            Self::Columns(count, all) => {
+                let arrays = all.into_iter().zip(fields).map(|(column, field)| {
+                    column
+                        .map(|it| array_of_column(&field.data_type, it))
+                        .transpose()
+                });
+                let arrays = arrays.collect::<Result<Vec<_>>>()?;
+                assemble(fields, columns, count, &|at| {
+                    Ok(arrays[at].clone().expect("a scan gives the columns in use"))
+                })
+            }
+        }
+    }
+}
+
+fn array_of_column(data_type: &DataType, column: Column) -> Result<ArrayRef> {
+    let nulls = column
+        .is_valid
+        .contains(&false)
+        .then(|| NullBuffer::from(column.is_valid));
+    Ok(match column.buffers {
+        Buffers::Ints(all) => Arc::new(PrimitiveArray::<arrow::Int64Type>::new(all.into(), nulls)),
+        Buffers::Doubles(all) => {
+            Arc::new(PrimitiveArray::<arrow::Float64Type>::new(all.into(), nulls))
+        }
+        Buffers::Texts(offsets, bytes) => Arc::new(StringArray::try_new(
+            OffsetBuffer::new(offsets.into()),
+            Buffer::from_vec(bytes),
+            nulls,
+        )?),
+        Buffers::Values(all) => array(data_type, &Vec::from_iter(&all))?,
+    })
+}
 
 /// Converts rows that have one value for each field.
 pub fn batch(fields: &[Field], rows: &[Vec<Value>]) -> Result<RecordBatch> {
@@ -47,14 +108,27 @@ pub(crate) fn project(
     columns: &[usize],
     rows: &[Vec<Value>],
 ) -> Result<RecordBatch> {
+    assemble(fields, columns, rows.len(), &|at| {
+        array(
+            &fields[at].data_type,
+            &Vec::from_iter(rows.iter().map(|row| &row[at])),
+        )
+    })
+}
+
+fn assemble(
+    fields: &[Field],
+    columns: &[usize],
+    count: usize,
+    array_at: &dyn Fn(usize) -> Result<ArrayRef>,
+) -> Result<RecordBatch> {
     let (mut schema, mut arrays) = (Vec::new(), Vec::new());
     for &column in columns {
-        let values: Vec<_> = rows.iter().map(|row| &row[column]).collect();
-        let array = array(&fields[column].data_type, &values)?;
+        let array = array_at(column)?;
         schema.push(field(&fields[column].name, &array, true));
         arrays.push(array);
     }
-    let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
+    let options = RecordBatchOptions::new().with_row_count(Some(count));
     Ok(RecordBatch::try_new_with_options(
         Arc::new(Schema::new(schema)),
         arrays,

@@ -1,7 +1,6 @@
 //! Plans and runs read-only statements.
 
-use std::collections::BTreeSet;
-use std::ops::ControlFlow;
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use chrono_tz::Tz;
@@ -20,7 +19,7 @@ use flow_model::Value;
 use flow_model::Zone;
 use futures::{StreamExt, TryStreamExt, stream};
 
-use crate::catalog::{DATABASE, DEFAULT_SCHEMA, TYPED_DATABASE, TYPED_SCHEMA, resolve, spelling};
+use crate::catalog::{DATABASE, DEFAULT_SCHEMA, TYPED_DATABASE, resolve};
 use crate::erased::Erased;
 use crate::error::code;
 use crate::key_catalogs::{KEY_CATALOGS, reads_keys, replace_functions};
@@ -29,7 +28,6 @@ use crate::provider::Namespace;
 use crate::result_names::{ResultNames, number_all};
 use crate::rewrite::rewrite;
 use crate::top::PushDownTop;
-use crate::walk::visit_relations;
 use crate::{
     Catalog, Error, Result, Rows, Table, case_folding, description, dialect, record_columns,
     syntax, system, text_batch, views,
@@ -44,6 +42,8 @@ pub struct Engine {
     pub(crate) catalog: Arc<dyn Catalog>,
     /// How many views enclose the statements that it plans.
     pub(crate) depth: usize,
+    /// The [known columns](crate::View::known) of the innermost of those views.
+    pub(crate) known: BTreeMap<String, Vec<String>>,
     memory_bytes: usize,
     /// Holds the memory pool. Built by the first query.
     runtime: Arc<OnceLock<Arc<RuntimeEnv>>>,
@@ -62,6 +62,7 @@ impl Engine {
             memory_bytes,
             runtime: Arc::default(),
             depth: 0,
+            known: BTreeMap::new(),
             context: Arc::default(),
         }
     }
@@ -78,8 +79,18 @@ impl Engine {
     pub(crate) fn nested(&self) -> Self {
         Self {
             depth: self.depth + 1,
+            known: self.known.clone(),
             context: Arc::clone(&self.context),
             ..self.with_catalog(Arc::clone(&self.catalog))
+        }
+    }
+
+    /// Returns an engine of the same depth for the query of a view.
+    pub(crate) fn inside(&self, view: &crate::View) -> Self {
+        Self {
+            depth: self.depth,
+            known: view.known.clone(),
+            ..self.nested()
         }
     }
 
@@ -175,52 +186,6 @@ impl Engine {
     pub(crate) async fn open(&self, table: &ObjectName) -> Result<Arc<dyn Table>> {
         let (schema, name) = syntax::table_name(table);
         resolve(&self.catalog, schema, name).await
-    }
-
-    /// Returns the catalog's notices about the tables that a query reads.
-    #[doc(hidden)]
-    pub async fn notices(&self, sql: &str) -> BTreeSet<String> {
-        match syntax::parse_one(sql) {
-            Ok(statement) => self.notices_for(&statement).await,
-            Err(_) => BTreeSet::new(),
-        }
-    }
-
-    pub(crate) async fn notices_for(&self, statement: &Statement) -> BTreeSet<String> {
-        let (mut named, mut notices) = (BTreeSet::new(), BTreeSet::new());
-        let _ = visit_relations(statement, |name| {
-            let (schema, name) = syntax::table_name(name);
-            named.insert((schema.to_owned(), name.to_owned()));
-            ControlFlow::<()>::Continue(())
-        });
-        if named.is_empty() {
-            return notices;
-        }
-
-        let tables = self.catalog.list(true).await.unwrap_or_default();
-        let mut unvisited = Vec::from_iter(named.clone());
-        while let Some((schema, name)) = unvisited.pop() {
-            let (schema, name) = (schema.as_str(), name.as_str());
-            let (schema, name) = spelling(&tables, schema, name).unwrap_or((schema, name));
-            let table = tables.iter().find(|it| {
-                let is_typed = it.is_topic && schema == TYPED_SCHEMA;
-                it.name == name && (schema == DEFAULT_SCHEMA || it.schema == schema || is_typed)
-            });
-            if let Some(mut table) = table.cloned() {
-                // The schema in the statement tells whether it reads a topic's records or its rows.
-                if table.is_topic {
-                    schema.clone_into(&mut table.schema);
-                }
-                unvisited.extend(
-                    self.catalog
-                        .inputs(&table)
-                        .into_iter()
-                        .filter(|it| named.insert(it.clone())),
-                );
-                notices.extend(self.catalog.notices(&table).await);
-            }
-        }
-        notices
     }
 
     pub(crate) fn context(&self) -> &SessionContext {
@@ -443,11 +408,14 @@ impl Engine {
 
     /// The columns of a plan's result, which are known only after type coercion.
     pub(crate) fn schema(&self, plan: LogicalPlan) -> Result<SchemaRef> {
+        Ok(Arc::clone(self.analyzed(plan)?.schema().inner()))
+    }
+
+    pub(crate) fn analyzed(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
         let state = self.context().state();
-        let plan = state
+        Ok(state
             .analyzer()
-            .execute_and_check(plan, state.config_options(), |_, _| ())?;
-        Ok(Arc::clone(plan.schema().inner()))
+            .execute_and_check(plan, state.config_options(), |_, _| ())?)
     }
 
     /// Instants are converted and shown in the `zone` of a session.

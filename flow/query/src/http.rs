@@ -25,6 +25,8 @@ use crate::syntax::REQUEST_BYTES_MAX;
 use crate::{Access, Account, Engine, Error, LoginError, Result};
 
 const USAGE: &str = "use GET /query?sql=STATEMENT, or POST /query with the statement as the body";
+/// The key of a schema's metadata that has the notices about a query's tables, one on each line.
+const NOTICES: &str = "thalweg.notices";
 
 type Frames = BoxStream<'static, Result<Frame<Bytes>>>;
 type Refusal = (StatusCode, String);
@@ -209,8 +211,15 @@ async fn statement(request: Request<Incoming>) -> Result<String, Refusal> {
 
 /// An error after the first rows breaks off the chunked response.
 async fn results(engine: &Engine, sql: &str) -> Result<Frames> {
-    let batches = engine.query(sql).await?;
-    let mut writer = StreamWriter::try_new(Vec::new(), &batches.schema())?;
+    let (notices, batches) = engine.query_with_notices(sql, flow_model::Zone::UTC).await;
+    let batches = batches?;
+    let mut schema = Arc::unwrap_or_clone(batches.schema());
+    if !notices.is_empty() {
+        schema
+            .metadata
+            .insert(NOTICES.to_owned(), Vec::from_iter(notices).join("\n"));
+    }
+    let mut writer = StreamWriter::try_new(Vec::new(), &schema)?;
     let frames = batches
         .map(Some)
         .chain(stream::iter([None]))

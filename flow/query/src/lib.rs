@@ -16,6 +16,7 @@ mod http;
 mod interpreter;
 mod key_catalogs;
 mod modification;
+mod notices;
 mod output;
 mod postgres;
 mod predicate;
@@ -49,6 +50,8 @@ pub use row_filter::RowFilter;
 pub use server::{Protocol, serve};
 #[doc(hidden)]
 pub use {
+    catalog::Moment,
+    columns::Chunk,
     interpreter::{Batches, Call, Interpreter, Reply, batches},
     modification::Modification,
     views::{PlannedView, View, ViewKind, ViewText},

@@ -9,7 +9,7 @@ use datafusion::sql::sqlparser::ast::{
     AssignmentTarget, Expr, FromTable, Ident, SelectItem, SetExpr, Statement, TableFactor,
     TableWithJoins, UpdateTableFromKind,
 };
-use flow_model::{DataType, Field, Timestamp, Value, Zone};
+use flow_model::{DataType, Field, Value, Zone};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use postgres_types::Type;
@@ -76,16 +76,14 @@ fn stored(column: &dyn Array, to: &DataType) -> Result<Vec<Value>> {
         safe: false,
         ..CastOptions::default()
     };
-    let column = cast_with_options(column, columns::array(to, &[])?.data_type(), &strict)?;
-    let values = job_values::values(&column, to)?
-        .into_iter()
-        .map(|value| match (value, to) {
-            (Value::Int(millis), DataType::Time(digits)) => {
-                Value::Int(Timestamp::from_millis(millis).truncate(*digits).millis)
-            }
-            (other, _) => other,
-        });
-    Ok(values.collect())
+    match to {
+        // Arrow's cast would drop the microseconds.
+        DataType::Time(_) => job_values::values(column, to),
+        _ => job_values::values(
+            &cast_with_options(column, columns::array(to, &[])?.data_type(), &strict)?,
+            to,
+        ),
+    }
 }
 
 impl Modification {
@@ -272,8 +270,9 @@ impl Modification {
         zone: Zone,
     ) -> Result<(BTreeSet<String>, BoxStream<'a, Result<Rows>>)> {
         let query = self.query(fields, key)?;
-        let notices = engine.notices_for(&query).await;
-        let chunks = engine.query_parsed(query, zone).await?.map(move |batch| {
+        let start = Box::pin(engine.query_parsed(query.clone(), zone));
+        let (notices, batches) = engine.with_notices(&query, start).await;
+        let chunks = batches?.map(move |batch| {
             let batch = batch?;
             let mut rows = vec![Vec::new(); batch.num_rows()];
             for (column, field) in batch.columns().iter().zip(fields.iter().chain(key)) {

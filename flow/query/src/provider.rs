@@ -22,7 +22,7 @@ use crate::erased::scan_without_waiting;
 use crate::{Catalog, Engine, Predicate, RowFilter, Scan, Table, Top, columns, record_columns};
 
 /// DataFusion looks these up as tables before it calls them.
-const TABLE_FUNCTIONS: [&str; 2] = ["generate_series", "range"];
+pub(crate) const TABLE_FUNCTIONS: [&str; 2] = ["generate_series", "range"];
 
 /// A schema of any name. DataFusion's listings cannot wait for brokers, so they are empty and
 /// `system` has the real ones.
@@ -84,7 +84,8 @@ impl SchemaProvider for Namespace {
         }
         let table = resolve(&self.engine.catalog, &self.schema, name).await?;
         if let Some(view) = table.view() {
-            return Ok(Some(self.engine.provider_of_view(name, view).await?));
+            let rows = self.engine.provider_of_view(name, view).await?;
+            return Ok(Some(self.engine.without_later_columns(name, rows)?));
         }
         let extended = self
             .has_record_columns
@@ -96,11 +97,12 @@ impl SchemaProvider for Namespace {
             .unwrap_or(table);
         let schema =
             source_columns::schema(&*table, &columns::batch(table.fields(), &[])?.schema());
-        Ok(Some(Arc::new(Provider {
+        let rows = Arc::new(Provider {
             table,
             schema,
             top: None,
-        })))
+        });
+        Ok(Some(self.engine.without_later_columns(name, rows)?))
     }
 }
 
@@ -124,6 +126,10 @@ impl Provider {
 
     pub(crate) fn source_type(&self, column: &str) -> Option<SourceType> {
         self.table.source_type(self.schema.index_of(column).ok()?)
+    }
+
+    pub(crate) fn has_sql_types(&self) -> bool {
+        self.table.has_sql_types()
     }
 
     /// The index of the column, if the expression is one.
@@ -224,10 +230,10 @@ impl PartitionStream for Reader {
 
     fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
         let (table, columns) = (Arc::clone(&self.table), self.columns.clone());
-        let chunks = Arc::clone(&table).scan(self.scan.clone());
+        let chunks = Arc::clone(&table).scan_chunks(self.scan.clone());
         let schema = Arc::clone(&self.schema);
-        let batches = chunks.map(move |rows| {
-            let batch = columns::project(table.fields(), &columns, &rows?)?;
+        let batches = chunks.map(move |chunk| {
+            let batch = chunk?.project(table.fields(), &columns)?;
             Ok(source_columns::convert(batch, &schema)?)
         });
         Box::pin(RecordBatchStreamAdapter::new(

@@ -152,12 +152,18 @@ impl Session {
             .constant(text_batch(&[name], &[vec![Value::string(value)]])?)
     }
 
-    /// Returns the notices about the tables that a statement reads.
-    fn notices<'s>(&'s self, statement: &'s Statement) -> BoxFuture<'s, Result<BTreeSet<String>>> {
+    /// As [`Self::begin`], with the notices about the tables that the statement reads.
+    fn begin_with_notices<'s>(
+        &'s self,
+        statement: &'s Statement,
+        portal: Option<&'s Portal<Arc<Prepared>>>,
+    ) -> BoxFuture<'s, (BTreeSet<String>, Result<Begun>)> {
         Box::pin(async move {
-            let copy = CopyOut::of(statement)?;
+            let copy = CopyOut::of(statement).ok().flatten();
             let query = copy.as_ref().map_or(statement, |copy| &copy.query);
-            Ok(self.engine.notices_for(query).await)
+            self.engine
+                .with_notices(query, self.begin(statement, portal))
+                .await
         })
     }
 
@@ -209,10 +215,11 @@ impl Session {
         PgWireError: From<C::Error>,
     {
         check_transaction(client.transaction_status(), Some(statement))?;
-        for message in self.notices(statement).await? {
+        let (notices, begun) = self.begin_with_notices(statement, portal).await;
+        for message in notices {
             client.feed(interpreted::notice(&message)).await?;
         }
-        let tag = match self.begin(statement, portal).await? {
+        let tag = match begun? {
             Begun::Rows(rows) => return Ok(Response::Query(rows)),
             Begun::Copy(copy, batches) => copy.send(client, batches).await?,
             Begun::Cursor => Tag::new("DECLARE CURSOR"),

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use flow_kafka::table::{lacks_servers, registry};
 use flow_plan::Plan;
-use flow_query::{Catalog, RecordBatch, Table, TableName, View, ViewKind, ViewText};
+use flow_query::{Catalog, Moment, RecordBatch, Table, TableName, View, ViewKind, ViewText};
 use flow_runtime::catalog::records::Records;
 use flow_runtime::catalog::{self, JobTableEntry, Rights, TOPICS_SCHEMA, is_internal, lock};
 use flow_runtime::retention::{Losses, expired_inputs};
@@ -15,6 +15,7 @@ use flow_sql::TYPED_SCHEMA;
 use flow_state::cluster::ClusterConfig;
 use flow_state::names::{jobs_topic, status_topic};
 use flow_state::{Error, Result, clock};
+use thalweg_client::OffsetAt;
 use thalweg_model::acl::Operation;
 use tokio::sync::OnceCell;
 
@@ -44,6 +45,8 @@ struct Listing {
     read_at: Option<Instant>,
     /// A list that was requested before this time may lack a change.
     expired_at: Option<Instant>,
+    /// The time of the last state that a query has seen, by topic.
+    states: BTreeMap<String, i64>,
 }
 
 /// Connects at its first use.
@@ -100,6 +103,26 @@ impl ClusterCatalog {
         self.reports.expire();
     }
 
+    /// A table with a new state may have a new definition, without which its records would be misread.
+    fn expire_at_new_state(&self, topic: &str, at_ms: i64) {
+        let known = lock(&self.listing).states.insert(topic.to_owned(), at_ms);
+        if known != Some(at_ms) {
+            self.expire();
+        }
+    }
+
+    async fn was_never_written(&self, topic: &str) -> bool {
+        let extent = async {
+            self.records()
+                .await?
+                .extent(topic, OffsetAt::Earliest)
+                .await
+        };
+        extent
+            .await
+            .is_ok_and(|it| it.ranges.values().all(|it| it.end == 0))
+    }
+
     /// Returns the notices about the jobs on which a topic depends. It `is_table` unless it has events.
     async fn notices_of_topic(
         &self,
@@ -107,6 +130,7 @@ impl ClusterCatalog {
         topic: &str,
         table: &str,
         is_table: bool,
+        moment: Moment,
     ) -> Result<Vec<String>> {
         let client = &self.records().await?.client;
         if rights.is_some_and(|it| !it.topics.contains(topic))
@@ -128,21 +152,32 @@ impl ClusterCatalog {
                         Entry::Job(..) | Entry::Topic(_) => None,
                     }),
             );
-        let mut chain = Chain::read(client, topic, writers, rights).await?;
+        let mut chain = Chain::read(client, topic, writers, rights, moment).await?;
+        if let Some(at_ms) = chain.stored_at_ms {
+            self.expire_at_new_state(topic, at_ms);
+        }
         if let Some(worker) = &self.of_worker {
             chain.identify(&worker.records().await?.client).await?;
         }
-        if !chain.has_writer() && !is_table {
+        let may_await_job = !chain.has_writer() && self.was_never_written(topic).await;
+        if !chain.has_writer() && !is_table && !may_await_job {
             return Ok(Vec::new());
         }
-        let mut reports = self.reports.get(client, !chain.is_stored).await;
+        let mut reports = self.reports.get(client, !chain.is_stored()).await;
         let shows_causes =
             reports.is_some() && rights.is_none_or(|it| it.topics.contains(status_topic()));
         if let Some(worker) = self.of_worker.as_ref().filter(|_| reports.is_none()) {
             reports = worker
                 .reports
-                .get(&worker.records().await?.client, !chain.is_stored)
+                .get(&worker.records().await?.client, !chain.is_stored())
                 .await;
+        }
+        if may_await_job {
+            match reports.as_deref().and_then(|it| it.creator_of(topic)) {
+                Some(job) => chain.expect(job),
+                None if is_table => {}
+                None => return Ok(Vec::new()),
+            }
         }
         Ok(chain.notices(table, reports.as_deref(), shows_causes))
     }
@@ -154,8 +189,11 @@ impl ClusterCatalog {
         topic: &str,
         table: &str,
         is_table: bool,
+        moment: Moment,
     ) -> Vec<String> {
-        let notices = self.notices_of_topic(rights, topic, table, is_table).await;
+        let notices = self
+            .notices_of_topic(rights, topic, table, is_table, moment)
+            .await;
         notices.unwrap_or_else(|error| {
             vec![format!(
                 "cannot find out whether table `{table}` is current: {error}"
@@ -205,13 +243,24 @@ impl ClusterCatalog {
         }
     }
 
-    async fn notices_of_table(&self, rights: Option<&Rights>, name: &TableName) -> Vec<String> {
+    async fn notices_of_table(
+        &self,
+        rights: Option<&Rights>,
+        name: &TableName,
+        moment: Moment,
+    ) -> Vec<String> {
         let topic = match lock(&self.listing).entries.get(name) {
             Some(Entry::Job(table, _)) => table.published.topic().unwrap_or_default().to_owned(),
             Some(Entry::Topic(_)) | None => name.name.clone(),
         };
         let mut notices = self
-            .notices_or_doubt(rights, &topic, &name.name, name.schema == TYPED_SCHEMA)
+            .notices_or_doubt(
+                rights,
+                &topic,
+                &name.name,
+                name.schema == TYPED_SCHEMA,
+                moment,
+            )
             .await;
         let loss = tokio::time::timeout(NOTICE_TIMEOUT, self.loss_of_table(rights, name));
         notices.extend(loss.await.ok().flatten());
@@ -235,7 +284,10 @@ impl ClusterCatalog {
         }
         let mut notices = Vec::new();
         for topic in std::collections::BTreeSet::from_iter(topics) {
-            notices.extend(self.notices_or_doubt(rights, topic, topic, false).await);
+            notices.extend(
+                self.notices_or_doubt(rights, topic, topic, false, Moment::Before)
+                    .await,
+            );
         }
         if let Ok(records) = self.records().await {
             notices.extend(expired_inputs(plan, &records.client, &self.cluster).await);
@@ -256,6 +308,10 @@ impl ClusterCatalog {
     async fn refresh(&self) -> Result<()> {
         let started = clock::now();
         let (topics, tables) = catalog::readable(&self.records().await?.client).await?;
+        let existing = std::collections::BTreeSet::from_iter(&topics);
+        lock(&self.listing)
+            .states
+            .retain(|it, _| existing.contains(it));
         let topics = topics.into_iter().map(|name| {
             let schema = TOPICS_SCHEMA.to_owned();
             let name = TableName {
@@ -344,8 +400,8 @@ impl Catalog for ClusterCatalog {
         self.open_entry(&table.name, entry, None).await
     }
 
-    async fn notices(&self, table: &TableName) -> Vec<String> {
-        self.notices_of_table(None, table).await
+    async fn notices(&self, table: &TableName, moment: Moment) -> Vec<String> {
+        self.notices_of_table(None, table, moment).await
     }
 
     async fn views(&self) -> BTreeMap<TableName, ViewText> {
@@ -414,8 +470,8 @@ impl Catalog for Restricted {
         self.0.open_entry(&table.name, entry, Some(&self.1)).await
     }
 
-    async fn notices(&self, table: &TableName) -> Vec<String> {
-        self.0.notices_of_table(Some(&self.1), table).await
+    async fn notices(&self, table: &TableName, moment: Moment) -> Vec<String> {
+        self.0.notices_of_table(Some(&self.1), table, moment).await
     }
 
     async fn views(&self) -> BTreeMap<TableName, ViewText> {
@@ -473,6 +529,7 @@ impl ClusterCatalog {
                     query: view.query,
                     fields,
                     picked: view.picked,
+                    known: view.known,
                 }))
             }
             Entry::Job(entry, opened) => {

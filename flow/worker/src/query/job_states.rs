@@ -1,11 +1,12 @@
 //! The states of jobs as queries show them: in `SHOW JOBS`, and in a notice about stale rows.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use flow_model::{DataType, Field, Value};
 use flow_query::RecordBatch;
+use flow_runtime::catalog::lock;
 use flow_runtime::job::Phase;
 use flow_runtime::state::compacted::CompactedMap;
 use flow_state::cluster::ClusterConfig;
@@ -31,6 +32,17 @@ pub(super) struct JobStates {
     reports: CompactedMap,
     read_at: Instant,
     latest: OnceLock<BTreeMap<String, Report>>,
+    /// Each query asks about its jobs, whose records are decoded once.
+    summaries: Mutex<BTreeMap<String, Arc<Summary>>>,
+}
+
+/// What a pool's topics say about one job.
+#[derive(Default)]
+pub(super) struct Summary {
+    /// Its latest report.
+    pub(super) report: Option<Report>,
+    /// How it has stopped, and with which event.
+    pub(super) stop: Option<(&'static str, Event)>,
 }
 
 /// Returns the copy of a topic with what was added since.
@@ -63,6 +75,7 @@ impl JobStates {
             reports: catch_up(&registry, status_topic(), reports).await?,
             read_at,
             latest: OnceLock::new(),
+            summaries: Mutex::default(),
         })
     }
 
@@ -107,8 +120,21 @@ impl JobStates {
         })
     }
 
-    /// Returns the latest report of a job.
-    pub(super) fn report(&self, job: &str) -> Option<Report> {
+    pub(super) fn summary(&self, job: &str) -> Arc<Summary> {
+        let read = || {
+            Arc::new(Summary {
+                report: self.report(job),
+                stop: self.stop(job),
+            })
+        };
+        Arc::clone(
+            lock(&self.summaries)
+                .entry(job.to_owned())
+                .or_insert_with(read),
+        )
+    }
+
+    fn report(&self, job: &str) -> Option<Report> {
         let both = [job.to_owned(), foreground_key(job)]
             .map(|key| self.reports.get::<Report>(&key).ok().flatten());
         both.into_iter()
@@ -116,8 +142,20 @@ impl JobStates {
             .max_by_key(|it| it.reported_at_ms)
     }
 
-    /// Says how a job has stopped, and with which event.
-    pub(super) fn stop(&self, job: &str) -> Option<(&'static str, Event)> {
+    /// Returns the deployed job that creates a table from a query.
+    pub(super) fn creator_of(&self, table: &str) -> Option<&String> {
+        let jobs = self.jobs.as_ref().ok()?;
+        let creates = |it: Deployment| {
+            it.mentions(table)
+                && flow_sql::defining_queries(&it.script.text)
+                    .iter()
+                    .any(|it| it.table == table)
+        };
+        jobs.keys()
+            .find(|name| jobs.get(name).ok().flatten().is_some_and(creates))
+    }
+
+    fn stop(&self, job: &str) -> Option<(&'static str, Event)> {
         let foreground = self.reports.get::<Report>(&foreground_key(job)).ok()?;
         let mut event = match (foreground, self.last_event(job)) {
             (Some(report), _) if report.is_active() => return None,

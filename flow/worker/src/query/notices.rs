@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use flow_query::Moment;
 use flow_runtime::catalog::Rights;
-use flow_runtime::catalog::stored::{self, Activity, Caveats, State, Writer};
+use flow_runtime::catalog::stored::{self, Activity, Caveats, STARTING, State, Writer};
 use flow_runtime::job::Phase;
 use flow_state::{Result, clock};
 use thalweg_client::Client;
@@ -73,17 +74,18 @@ pub(super) struct Chain {
     writers: BTreeSet<Writer>,
     /// The jobs whose tables the reader may know of.
     named: BTreeSet<Writer>,
-    /// Whether the topic has a stored state.
-    pub(super) is_stored: bool,
+    /// When the state of the topic itself was stored, if it has one.
+    pub(super) stored_at_ms: Option<i64>,
 }
 
 impl Chain {
-    /// Reads the stored states, and waits for a backfill that has only just begun.
+    /// Reads the stored states. Before a query, it waits for a backfill that has only just begun.
     pub(super) async fn read(
         client: &Client,
         topic: &str,
         known_writers: Vec<String>,
         rights: Option<&Rights>,
+        moment: Moment,
     ) -> Result<Self> {
         let may_complete_soon = |it: &State| {
             it.activity == Activity::Running
@@ -93,12 +95,13 @@ impl Chain {
         let mut states = stored::states(client, topic).await?;
         for _ in 0..BACKFILL_WAIT_MS / BACKFILL_POLL_MS {
             // A table has not yet caught up when its input completes, so the notice of that input stays.
-            if !states.get(topic).is_some_and(may_complete_soon) {
+            if moment == Moment::After || !states.get(topic).is_some_and(may_complete_soon) {
                 break;
             }
             sleep(Duration::from_millis(BACKFILL_POLL_MS.unsigned_abs())).await;
             states = stored::states(client, topic).await?;
         }
+        let stored_at_ms = states.get(topic).map(|it| it.at_ms);
         let own = states.get(topic).map(|it| it.writer.clone());
         let others = known_writers
             .iter()
@@ -118,7 +121,7 @@ impl Chain {
             jobs,
             writers,
             named,
-            is_stored: own.is_some(),
+            stored_at_ms,
         })
     }
 
@@ -126,8 +129,8 @@ impl Chain {
     /// lost worker. The reader still does not get their names.
     pub(super) async fn identify(&mut self, worker: &Client) -> Result<()> {
         if self.jobs.keys().any(Writer::is_hidden) {
-            let seen = Self::read(worker, &self.topic, Vec::new(), None).await?;
-            if seen.is_stored && allows(worker, Operation::Read, &self.topic).await? {
+            let seen = Self::read(worker, &self.topic, Vec::new(), None, Moment::After).await?;
+            if seen.is_stored() && allows(worker, Operation::Read, &self.topic).await? {
                 self.jobs.retain(|job, _| !job.is_hidden());
                 for (job, state) in seen.jobs {
                     self.jobs.entry(job).or_insert(state);
@@ -135,6 +138,17 @@ impl Chain {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn is_stored(&self) -> bool {
+        self.stored_at_ms.is_some()
+    }
+
+    /// Adds a deployed job that will compute the table, and that no worker has started yet.
+    pub(super) fn expect(&mut self, job: &str) {
+        self.writers.insert(Writer::of(job));
+        self.jobs
+            .insert(Writer::of(job), Some(State::starting(job)));
     }
 
     /// Whether any job is known to write the topic.
@@ -164,7 +178,7 @@ impl Chain {
         pool: Option<&JobStates>,
         shows_causes: bool,
     ) -> Vec<String> {
-        if let Some(pool) = pool.filter(|_| !self.is_stored) {
+        if let Some(pool) = pool.filter(|_| !self.is_stored()) {
             self.add_reported(pool.reports());
         }
         let is_named = |job: &Writer| {
@@ -179,9 +193,10 @@ impl Chain {
                 .as_ref()
                 .is_some_and(|it| it.activity == Activity::Retired);
             let pool = pool.filter(|_| job.is_local() && !is_retired);
-            let report = pool.and_then(|it| it.report(&job.job));
-            let (stop, caveats) = condition(state.as_ref(), report.as_ref());
-            let (stop, since, cause) = match pool.and_then(|it| it.stop(&job.job)) {
+            let summary = pool.map(|it| it.summary(&job.job)).unwrap_or_default();
+            let report = summary.report.as_ref();
+            let (stop, caveats) = condition(state.as_ref(), report);
+            let (stop, since, cause) = match summary.stop.clone() {
                 // The copy of the reports may be older than the state.
                 Some((how, event))
                     if stop.is_some()
@@ -192,11 +207,7 @@ impl Chain {
                 {
                     (Some(how), Some(clock::format_ms(event.at_ms)), event.error)
                 }
-                _ => (
-                    stop,
-                    None,
-                    report.as_ref().and_then(|it| it.status.error.clone()),
-                ),
+                _ => (stop, None, report.and_then(|it| it.status.error.clone())),
             };
             let shown = |cause: Option<String>| {
                 cause
@@ -240,7 +251,7 @@ impl Chain {
             notices.extend(lacks_expired_rows.then(|| format!("rows had expired before {job} could read them, so table `{table}` may lack rows")));
             let obstacle = report
                 .filter(|it| it.caveats.is_outdated)
-                .and_then(|it| it.warnings.into_iter().next());
+                .and_then(|it| it.warnings.first().cloned());
             if is_outdated || obstacle.is_some() {
                 notices.push(format!(
                     "{job} is outdated, so table `{table}` may differ from its query{}",
@@ -293,7 +304,7 @@ fn condition(state: Option<&State>, report: Option<&Report>) -> (Option<&'static
     if activity == Activity::Running && report.is_some_and(is_starting) {
         caveats
             .incomplete
-            .get_or_insert_with(|| "it is starting".to_owned());
+            .get_or_insert_with(|| STARTING.to_owned());
     }
     let stop = match activity {
         Activity::Running

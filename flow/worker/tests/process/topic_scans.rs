@@ -482,3 +482,33 @@ fn a_query_fetches_about_as_many_records_as_it_needs() {
         );
     }
 }
+
+#[test]
+fn a_long_scan_keeps_the_order_and_the_values_of_its_records() {
+    let broker = Broker::start();
+    broker.create("long", 20);
+    let value = |id: i64| match id % 4 {
+        0 => format!(r#"{{"id":{id},"name":"é{id}","half":{id}.5}}"#),
+        1 => format!(r#"{{"half":{id}.5,"name":"\n{id}","id":{id}}}"#),
+        2 => format!(r#"{{"id": {id}}}"#),
+        _ => "no JSON".to_owned(),
+    };
+    // Each partition is a chunk, and the later ones are decoded ahead.
+    for partition in 0..20 {
+        let values = Vec::from_iter((0..50).map(|at| value(i64::from(partition) * 50 + at)));
+        broker.send(batches(
+            "long",
+            partition,
+            values.iter().map(|it| record(it)),
+        ));
+    }
+    let sql = "SELECT _offset, id, substr(name, 2)::bigint, (half - 0.5)::bigint FROM long";
+    let row = |id: i64| {
+        let [key, other] = [3, 2].map(|kinds| (id % 4 < kinds).then_some(id));
+        vec![Some(id % 50), key, other, other]
+    };
+    assert_eq!(
+        Session::start(&broker).query(sql, &[]),
+        Vec::from_iter((0..1000).map(row))
+    );
+}

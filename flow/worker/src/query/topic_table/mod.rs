@@ -1,5 +1,6 @@
 //! A topic as a queryable table, with its inferred definition.
 
+mod decoder;
 mod scan;
 
 use std::collections::HashSet;
@@ -8,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use flow_kafka::table::{TableFormat, registry};
 use flow_model::{DataType, Field, Need, Value};
 use flow_plan::Column;
-use flow_query::{Rows, Scan, Table};
+use flow_query::{Chunk, Rows, Scan, Table};
 use flow_runtime::catalog::records::Records;
 use flow_runtime::catalog::sample::Sample;
 use flow_runtime::catalog::topic::{TIMESTAMP, TopicDefinition};
@@ -17,7 +18,7 @@ use flow_sql::{KEY_COLUMN, ROW_PER_RECORD};
 use flow_state::cluster::ClusterConfig;
 use flow_state::{Error, Result};
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt, TryFutureExt};
+use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use thalweg_client::Fetched;
 use thalweg_model::batch::Record;
 
@@ -121,6 +122,12 @@ impl TopicTable {
         Some(listed.iter().map(|it| it.as_str().to_owned()).collect())
     }
 
+    fn needs(&self, columns: &[usize]) -> Vec<Need> {
+        let mut needs = vec![Need::Nothing; self.fields.len()];
+        columns.iter().for_each(|at| needs[*at] = Need::All);
+        needs
+    }
+
     /// The rows of the wanted records. Only `columns` are sure to have their values.
     pub(super) fn decode(
         &self,
@@ -128,9 +135,9 @@ impl TopicTable {
         columns: &[usize],
         is_wanted: impl FnMut(&Record<'_>) -> bool,
     ) -> Result<Rows> {
-        let mut needs = vec![Need::Nothing; self.fields.len()];
-        columns.iter().for_each(|at| needs[*at] = Need::All);
-        let rows = self.format.decode_where(chunk, &needs, is_wanted)?;
+        let rows = self
+            .format
+            .decode_where(chunk, &self.needs(columns), is_wanted)?;
 
         let timestamp = self.column(TIMESTAMP);
         let values = rows.into_iter().map(|mut row| {
@@ -178,9 +185,13 @@ impl Table for TopicTable {
     }
 
     fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Rows>> {
+        self.scan_chunks(scan).map_ok(Chunk::into_rows).boxed()
+    }
+
+    fn scan_chunks(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Chunk>> {
         let chunks = |scan: TopicScan| {
             stream::try_unfold(scan, |mut scan| async {
-                Ok(scan.next().await?.map(|rows| (rows, scan)))
+                Ok(scan.next().await?.map(|chunk| (chunk, scan)))
             })
         };
         let open = TopicScan::start(self, scan).map_ok(chunks);

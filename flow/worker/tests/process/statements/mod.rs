@@ -4,8 +4,10 @@
 mod console;
 mod entrances;
 mod failures;
+mod foreign_events;
 mod listener;
 mod managing;
+mod notices;
 mod tables;
 mod values;
 mod views;
