@@ -18,7 +18,10 @@ pub(super) const AUDIT_WINDOW_BYTES: usize = 4 << 20;
 pub(super) const AUDIT_QUEUE_BYTES: usize = 32 << 20;
 
 /// How long a stopping node waits for its last audit events to be committed.
-pub(super) const AUDIT_FLUSH_MAX: Duration = Duration::from_secs(3);
+pub(super) const AUDIT_FLUSH_MAX: Duration = Duration::from_secs(15);
+
+/// How long it waits for each batch of them.
+pub(super) const AUDIT_APPEND_MAX: Duration = Duration::from_secs(3);
 
 /// A batch for either topic is closed at this size.
 pub(super) const BATCH_BYTES: usize = 128 << 10;

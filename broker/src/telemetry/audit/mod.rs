@@ -16,11 +16,11 @@ use thalweg_model::acl::{Operation, ResourceType};
 use thalweg_model::batch::{CheckedBatch, RawBatch};
 use thalweg_model::{AUDIT_TOPIC, LeaderEpoch, Offset, Uuid};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use self::backlog::Backlog;
 pub(crate) use self::event::{Action, Activity, Actor, Event, Resource, Status};
-use super::limits::{APPEND_BACKOFF, AUDIT_FLUSH_MAX, AUDIT_WINDOW};
+use super::limits::{APPEND_BACKOFF, AUDIT_APPEND_MAX, AUDIT_FLUSH_MAX, AUDIT_WINDOW};
 use super::queue::Warnings;
 use super::{Loss, Losses, topics};
 use crate::clock::Clock;
@@ -121,13 +121,13 @@ impl Audit {
     pub(crate) async fn flush(&self) {
         self.change(Backlog::close_window);
         self.report_loss();
-        let committed = async {
-            while self.is_writing.get() || !self.backlog.borrow().is_empty() {
-                self.written.notified().await;
+        let deadline = Instant::now() + AUDIT_FLUSH_MAX;
+        while self.is_writing.get() || !self.backlog.borrow().is_empty() {
+            let stalled = deadline.min(Instant::now() + AUDIT_APPEND_MAX);
+            if timeout_at(stalled, self.written.notified()).await.is_err() {
+                tracing::error!("the last audit events are lost: {AUDIT_TOPIC} is unavailable");
+                return;
             }
-        };
-        if timeout(AUDIT_FLUSH_MAX, committed).await.is_err() {
-            tracing::error!("the last audit events are lost: {AUDIT_TOPIC} is unavailable");
         }
     }
 
@@ -150,8 +150,8 @@ impl Audit {
         loop {
             let batch = self.next_batch();
             self.is_writing.set(batch.is_some());
+            self.written.notify_waiters();
             let Some(batch) = batch else {
-                self.written.notify_waiters();
                 self.queued.notified().await;
                 continue;
             };
