@@ -1,7 +1,12 @@
 # The operators. `dialect.rs` replaces each by a call.
 def _jq_add(a; b): a + b | _jq_whole;
 def _jq_subtract(a; b): a - b | _jq_whole;
-def _jq_multiply(a; b): a * b | _jq_whole;
+def _jq_repeat($count): if $count < 0 then null else . * ($count | floor) // "" end;
+def _jq_multiply(a; b):
+  b as $b | a as $a
+  | if ($a | isstring) and ($b | isnumber) then $a | _jq_repeat($b)
+    elif ($b | isstring) and ($a | isnumber) then $b | _jq_repeat($a)
+    else $a * $b | _jq_whole end;
 def _jq_divide($a; $b): if $b == 0 then error("division by zero") else $a / $b | _jq_whole end;
 def _jq_truncate: if . < 0 then ceil else floor end;
 def _jq_remainder(a; b): (a | _jq_truncate) % (b | _jq_truncate);
