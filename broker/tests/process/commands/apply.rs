@@ -135,7 +135,9 @@ fn a_file_with_an_error_changes_nothing_and_names_its_line() {
         ("orders-eu", "orders", 4),
         ("${env:PATH}", "hunter2", 10),
         ("PATH", "THALWEG_UNSET", 10),
+        ("filter-key(prefix", "filter-key(prefx", 2),
         ("Write", "wirte", 12),
+        ("cluster: true", "cluster: true, prefix: true", 13),
         ("cluster: true", "cluster: true, group: g", 13),
         ("producer_byte_rate: 1MiB", "producer_rate: 5", 15),
     ] {

@@ -56,6 +56,9 @@ impl Acl {
         {
             return Err("an ACL has one name and one host".to_owned());
         }
+        if entry.cluster && entry.prefix {
+            return Err("an ACL of the cluster has no prefix".to_owned());
+        }
         if entry.allow.is_empty() && entry.deny.is_empty() {
             return Err("an ACL needs operations in allow or deny".to_owned());
         }

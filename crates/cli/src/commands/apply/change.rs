@@ -7,6 +7,7 @@ use thalweg_wire::messages::alter_client_quotas_request::OpData;
 use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use super::acls::Acl;
+use super::file::TOPIC_REFERENCES;
 use crate::client::{Client, check_text};
 use crate::commands::quota::{self, Component};
 use crate::commands::{settings, topic, user};
@@ -18,7 +19,7 @@ pub(super) struct Step {
     pub(super) change: Change,
     /// Where its entry begins. A deletion has none.
     pub(super) line: Option<u64>,
-    /// It names a topic that the plan creates, so the broker cannot validate it in advance.
+    /// It names a topic that the plan creates, so it is validated without that name.
     pub(super) awaits_topic: bool,
 }
 
@@ -94,10 +95,10 @@ impl Step {
         session: &mut Session,
         validate_only: bool,
     ) -> Result<(), Failure> {
-        if validate_only && self.awaits_topic {
-            return Ok(());
-        }
-        let result = self.change.run(session, validate_only).await;
+        let stand_in = self.change.without_references();
+        let stand_in = stand_in.filter(|_| validate_only && self.awaits_topic);
+        let change = stand_in.as_ref().unwrap_or(&self.change);
+        let result = change.run(session, validate_only).await;
         result.map_err(|failure| match self.line {
             Some(line) => failure.why(format!("its entry begins at line {line}")),
             None => failure,
@@ -106,6 +107,31 @@ impl Step {
 }
 
 impl Change {
+    /// A change of a topic without the configs that name other topics. A view becomes an ordinary
+    /// topic with the same steps.
+    fn without_references(&self) -> Option<Self> {
+        let is_kept = |key: &str| !TOPIC_REFERENCES.contains(&key);
+        if let Self::CreateTopic(topic) = self {
+            let configs = topic.configs.iter().filter(|(key, _)| is_kept(key));
+            let configs = configs.map(|(key, value)| {
+                (
+                    key.replace("view.transforms", "produce.transforms"),
+                    value.clone(),
+                )
+            });
+            Some(Self::CreateTopic(NewTopic {
+                name: topic.name.clone(),
+                configs: configs.collect(),
+                ..*topic
+            }))
+        } else if let Self::SetConfigs(name, changes) = self {
+            let changes = changes.iter().filter(|(key, _)| is_kept(key));
+            Some(Self::SetConfigs(name.clone(), changes.cloned().collect()))
+        } else {
+            None
+        }
+    }
+
     async fn run(&self, session: &mut Session, validate_only: bool) -> Result<(), Failure> {
         let client = &session.client;
         match self {
