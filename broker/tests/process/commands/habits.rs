@@ -246,3 +246,23 @@ fn an_http_port_is_recognized_at_the_first_response() {
     assert_cli_fails(&broker, &line, "why: this port serves HTTP");
     responder.join().unwrap();
 }
+
+#[test]
+fn the_format_of_rpk_says_when_it_replaces_bytes() {
+    let (broker, _data) = single_node();
+    cli(&broker, "topic create t");
+    run_ok(
+        &broker,
+        &["produce", "t", "--json"],
+        br#"{"value_base64": "/w=="}"#,
+    );
+    let shown = run(
+        &broker,
+        &["consume", "t", "--from-beginning", "--output=rpk"],
+        b"",
+    );
+    assert!(shown.stderr.contains("consume -o json"), "{}", shown.stderr);
+    assert!(
+        cli(&broker, "consume t --from-beginning -o json").contains(r#""value_base64":"/w==""#)
+    );
+}

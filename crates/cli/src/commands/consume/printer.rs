@@ -279,9 +279,16 @@ impl Printer {
             (None, RecordFormat::Json) => {
                 return Ok(out.json_line(&JsonRecord::of(origin, record))?);
             }
-            (None, RecordFormat::Rpk) => return Ok(out.json(&RpkRecord::of(origin, record))?),
-            (None, RecordFormat::RpkLine) => {
-                return Ok(out.json_line(&RpkRecord::of(origin, record))?);
+            (None, format @ (RecordFormat::Rpk | RecordFormat::RpkLine)) => {
+                let shown = RpkRecord::of(origin, record);
+                if !self.warned && shown.is_lossy() {
+                    self.warned = true;
+                    out.notice("rpk's format replaces bytes that are not UTF-8: `thalweg consume -o json` keeps them");
+                }
+                if matches!(format, RecordFormat::Rpk) {
+                    return Ok(out.json(&shown)?);
+                }
+                return Ok(out.json_line(&shown)?);
             }
             (None, RecordFormat::Raw) => return Ok(out.bytes(record.value.unwrap_or_default())?),
             (None, RecordFormat::Csv) => self.csv_row(out, origin, record)?,

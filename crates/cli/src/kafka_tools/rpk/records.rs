@@ -167,4 +167,11 @@ impl<'a> JsonRecord<'a> {
             offset: record.offset.value(),
         }
     }
+
+    /// Whether any bytes were replaced.
+    pub(crate) fn is_lossy(&self) -> bool {
+        let headers = self.headers.iter().flat_map(|it| [&it.key, &it.value]);
+        let mut texts = headers.chain([&self.key, &self.value]);
+        texts.any(|it| matches!(it, Cow::Owned(_)))
+    }
 }
