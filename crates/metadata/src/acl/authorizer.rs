@@ -19,16 +19,20 @@ pub struct Requester<'a> {
     pub address: IpAddr,
 }
 
-type Pattern = (ResourceType, PatternType, Text);
+/// The types of a pattern and the length of its name. Lookups try only the prefixes whose lengths
+/// occur.
+type Shape = (ResourceType, PatternType, usize);
+
+fn shape(acl: &Acl) -> Shape {
+    (acl.resource, acl.pattern, acl.name.len())
+}
 
 /// All ACLs of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acls {
     by_id: BTreeMap<Uuid, Arc<Acl>>,
     /// Each list is sorted, which is by principal.
-    by_pattern: BTreeMap<Pattern, Vec<Arc<Acl>>>,
-    /// The number of prefixed patterns of each length. Lookups try only these lengths.
-    prefix_lengths: BTreeMap<(ResourceType, usize), usize>,
+    by_pattern: BTreeMap<Shape, BTreeMap<Text, Vec<Arc<Acl>>>>,
 }
 
 impl Acls {
@@ -40,22 +44,15 @@ impl Acls {
     /// Whether an identical ACL exists.
     #[must_use]
     pub fn contains(&self, acl: &Acl) -> bool {
-        let pattern = (acl.resource, acl.pattern, Text::clone(&acl.name));
-        let entries = self.by_pattern.get(&pattern);
+        let entries = self.entries(acl.resource, acl.pattern, &acl.name);
         entries.is_some_and(|entries| entries.binary_search_by(|known| (**known).cmp(acl)).is_ok())
     }
 
     pub(crate) fn insert(&mut self, id: Uuid, acl: Acl) {
         self.remove(id);
         let acl = Arc::new(acl);
-        let pattern = (acl.resource, acl.pattern, Text::clone(&acl.name));
-        let entries = self.by_pattern.entry(pattern).or_default();
-        if entries.is_empty() && acl.pattern == PatternType::Prefixed {
-            *self
-                .prefix_lengths
-                .entry((acl.resource, acl.name.len()))
-                .or_default() += 1;
-        }
+        let names = self.by_pattern.entry(shape(&acl)).or_default();
+        let entries = names.entry(Text::clone(&acl.name)).or_default();
         entries.insert(
             entries.partition_point(|known| *known < acl),
             Arc::clone(&acl),
@@ -68,26 +65,16 @@ impl Acls {
             return;
         };
 
-        let pattern = (acl.resource, acl.pattern, Text::clone(&acl.name));
-        let Some(entries) = self.by_pattern.get_mut(&pattern) else {
-            return;
-        };
+        let names = self.by_pattern.entry(shape(&acl)).or_default();
+        let entries = names.entry(Text::clone(&acl.name)).or_default();
         if let Ok(index) = entries.binary_search(&acl) {
             entries.remove(index);
         }
-        if !entries.is_empty() {
-            return;
+        if entries.is_empty() {
+            names.remove(&acl.name);
         }
-
-        self.by_pattern.remove(&pattern);
-        let length = (acl.resource, acl.name.len());
-        if acl.pattern == PatternType::Prefixed
-            && let Some(count) = self.prefix_lengths.get_mut(&length)
-        {
-            *count -= 1;
-            if *count == 0 {
-                self.prefix_lengths.remove(&length);
-            }
+        if names.is_empty() {
+            self.by_pattern.remove(&shape(&acl));
         }
     }
 
@@ -165,20 +152,26 @@ impl Acls {
         resource: ResourceType,
         name: &'s str,
     ) -> impl Iterator<Item = &'s Vec<Arc<Acl>>> {
-        let lengths = self
-            .prefix_lengths
-            .range((resource, 0)..=(resource, name.len()))
-            .map(|((_, length), _)| *length);
-        let prefixes = lengths.filter_map(|length| name.get(..length));
-        let prefixed = prefixes.map(|prefix| (PatternType::Prefixed, prefix));
+        let prefix = |length| (resource, PatternType::Prefixed, length);
+        let prefixed = self.by_pattern.range(prefix(0)..=prefix(name.len()));
+        let prefixed = prefixed.filter_map(|((.., length), names)| names.get(name.get(..*length)?));
         let literal = [name, ALL]
             .into_iter()
             .take(if name == ALL { 1 } else { 2 });
-        let literal = literal.map(|name| (PatternType::Literal, name));
-        let patterns = literal.chain(prefixed);
-        patterns.filter_map(move |(pattern, name)| {
-            self.by_pattern.get(&(resource, pattern, Text::from(name)))
-        })
+        literal
+            .filter_map(move |name| self.entries(resource, PatternType::Literal, name))
+            .chain(prefixed)
+    }
+
+    fn entries(
+        &self,
+        resource: ResourceType,
+        pattern: PatternType,
+        name: &str,
+    ) -> Option<&Vec<Arc<Acl>>> {
+        self.by_pattern
+            .get(&(resource, pattern, name.len()))?
+            .get(name)
     }
 }
 

@@ -59,17 +59,20 @@ impl Controller<'_> {
     #[must_use]
     pub fn delete_acls(&self, filters: &[AclFilter]) -> Outcome<Vec<Vec<Arc<Acl>>>> {
         let mut removed = BTreeSet::new();
-        // One pass finds the candidates of all filters that name a resource or a principal.
+        // One pass finds the candidates of all filters that give the same fields.
         let mut named: BTreeMap<_, Vec<_>> = filters
             .iter()
             .map(|filter| (selector(filter), Vec::new()))
             .collect();
-        for (id, acl) in self.image.acls().iter() {
-            for name in [None, Some(&*acl.name)] {
-                for principal in [None, Some(&*acl.principal)] {
-                    if let Some(candidates) = named.get_mut(&(name, principal)) {
-                        candidates.push((id, acl));
-                    }
+        let given = named.keys().map(|it| (it.0.is_some(), it.1.is_some()));
+        for (has_name, has_principal) in BTreeSet::from_iter(given) {
+            for (id, acl) in self.image.acls().iter() {
+                let key = (
+                    has_name.then_some(&*acl.name),
+                    has_principal.then_some(&*acl.principal),
+                );
+                if let Some(candidates) = named.get_mut(&key) {
+                    candidates.push((id, acl));
                 }
             }
         }
