@@ -19,7 +19,10 @@ use thalweg_model::defect::{self, Defect};
 use thalweg_model::{LogIndex, Now, Offset, ReplicaId, Tick, Timestamp};
 
 use crate::group_commit::journal_hard_state;
-use crate::limits::{CHECKPOINT_GROUPS_MAX, CHECKPOINT_RETRY_MS, PARTIAL_CHECKPOINTS_MAX};
+use crate::limits::{
+    CHECKPOINT_DIRECTORIES_MAX, CHECKPOINT_GROUPS_MAX, CHECKPOINT_PRODUCERS_MAX,
+    CHECKPOINT_RETRY_MS, PARTIAL_CHECKPOINTS_MAX,
+};
 use crate::partition::Replica;
 use crate::{Effect, LowSpace, Shard};
 
@@ -396,7 +399,7 @@ impl<D: Disk> Shard<D> {
     /// Captures the next partitions. A failure aborts the checkpoint, but the partitions captured
     /// before it are still written, because their logs already count as checkpointed.
     fn next_part(&mut self, progress: &mut CheckpointProgress) -> Part<D> {
-        let mut part = Part::default();
+        let (mut part, mut producers) = (Part::default(), 0);
         for _ in 0..CHECKPOINT_GROUPS_MAX {
             let Some(group) = progress.remaining.pop_front() else {
                 break;
@@ -431,7 +434,11 @@ impl<D: Disk> Shard<D> {
                 state: checkpoint.state,
                 owner: replica.spec.replica,
             });
-            if part.files.len() >= self.disk.thresholds().checkpoint_files_max() {
+            producers += replica.log.producers().len();
+            if part.files.len() >= self.disk.thresholds().checkpoint_files_max()
+                || part.dirs.len() >= CHECKPOINT_DIRECTORIES_MAX
+                || producers >= CHECKPOINT_PRODUCERS_MAX
+            {
                 break;
             }
         }

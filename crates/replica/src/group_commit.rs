@@ -16,7 +16,9 @@ use thalweg_model::{LogIndex, Now, Offset, Term};
 
 use crate::block_job::{BlockJob, BlockWritten, SegmentSync};
 use crate::bulk::BulkStep;
-use crate::limits::{BLOCKS_IN_FLIGHT_MAX, SECOND_BLOCK_BYTES_MIN};
+use crate::limits::{
+    BLOCK_REPLICAS_MAX, BLOCKS_IN_FLIGHT_MAX, FIRST_RECORDS_WEIGHT, SECOND_BLOCK_BYTES_MIN,
+};
 use crate::partition::{EntryEnd, Replica, Role, Unwritten};
 use crate::{AppendError, Effect, Shard};
 
@@ -199,8 +201,10 @@ impl<D: Disk> Shard<D> {
             };
 
             let mut attachments = BlockAttachments::default();
-            let mut filled = Filled::All;
-            while let Some(&group) = self.group_commit.queue.front() {
+            let (mut filled, mut weight) = (Filled::All, 0);
+            while weight < BLOCK_REPLICAS_MAX
+                && let Some(&group) = self.group_commit.queue.front()
+            {
                 let entries = block.entries();
                 filled = self.fill_block(group, &mut block, &mut attachments, now);
                 let has_completion = attachments
@@ -222,6 +226,9 @@ impl<D: Disk> Shard<D> {
                 self.group_commit.queue.pop_front();
                 if let Some(replica) = self.replicas.get_mut(&group) {
                     replica.queued = false;
+                    let is_first =
+                        replica.durable_end == Offset::ZERO && replica.log.log_end() > Offset::ZERO;
+                    weight += if is_first { FIRST_RECORDS_WEIGHT } else { 1 };
                 }
             }
 

@@ -54,6 +54,19 @@ pub const WAITERS_MAX: usize = 100_000;
 /// Partitions in one part of a checkpoint: each has a handful of files open until it is synced.
 pub const CHECKPOINT_GROUPS_MAX: usize = 256;
 
+/// A part ends after so many directories to sync. A new partition has two, and the shard thread
+/// takes about 0.2 ms to create its files.
+pub(crate) const CHECKPOINT_DIRECTORIES_MAX: usize = 128;
+
+/// A part also ends after so many producer states, which take about 10 ms to write.
+pub(crate) const CHECKPOINT_PRODUCERS_MAX: usize = 30_000;
+
+/// The replicas in one journal block, which take about 15 ms. The others wait for the next block.
+pub(crate) const BLOCK_REPLICAS_MAX: usize = 2_048;
+
+/// A replica's first records count as so many replicas, because it may have to create its files.
+pub(crate) const FIRST_RECORDS_WEIGHT: usize = 24;
+
 /// Bytes of replaced segments that trigger a checkpoint to delete their files. A pass needs this
 /// much space plus one segment.
 pub const COMPACTION_CHECKPOINT_BYTES: u64 = 64 << 20;

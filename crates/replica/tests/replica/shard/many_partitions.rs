@@ -5,7 +5,7 @@ use std::path::Path;
 use thalweg_log::GroupId;
 use thalweg_log::disk::{Disk, SimDisk};
 use thalweg_log::limits::BULK_BYTES_MIN;
-use thalweg_replica::{Shard, ShardConfig};
+use thalweg_replica::{Effect, Shard, ShardConfig};
 
 use super::node::{NOW, Node, batch, config};
 
@@ -81,4 +81,30 @@ fn checkpoints_of_bulk_writes_leave_small_partitions_alone() {
     assert!(checkpointed_end(&node, small).is_none() && !has_folder(&node));
     assert_eq!(after_power_loss(&node, "small"), ["a"; 65]);
     assert!(after_power_loss(&node, "busy") == [value.as_str(); 65]);
+}
+
+#[test]
+fn the_files_of_many_new_partitions_are_created_in_several_steps() {
+    let (mut node, ..) = crowded();
+    let groups = Vec::from_iter((0..150).map(|number| node.add(&format!("new{number}"))));
+    for &group in &groups {
+        node.append(group, batch(&["a"]));
+    }
+    node.shard.flush(NOW);
+    assert!(
+        node.shard.pending_bytes() > 0,
+        "some wait for the next block"
+    );
+    node.settle();
+    assert_eq!(node.results.values().flatten().count(), 150);
+
+    node.shard.start_checkpoint();
+    let part = node.shard.take_effects().remove(0);
+    assert!(matches!(part, Effect::Checkpoint(_)));
+    node.perform(part);
+    assert_eq!(checkpointed_end(&node, groups[0]), Some(1));
+    assert_eq!(checkpointed_end(&node, groups[64]), None);
+    assert_eq!(after_power_loss(&node, "new149"), ["a"]);
+    node.settle();
+    assert_eq!(checkpointed_end(&node, groups[149]), Some(1));
 }
