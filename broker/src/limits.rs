@@ -169,9 +169,6 @@ pub(crate) const VALIDATION_JOBS_MAX: usize = COLD_READERS_MAX / 2;
 /// The topics that are created or reconfigured without a pause, at about 0.1 ms each.
 pub(crate) const TOPICS_PER_STEP: usize = 200;
 
-/// The replicas whose retention is applied without a pause. Each may have to begin a segment.
-pub(crate) const RETENTION_REPLICAS_PER_STEP: usize = 32;
-
 /// A response with more entries than this is encoded on another thread.
 pub(crate) const INLINE_RESPONSE_ENTRIES_MAX: usize = 20_000;
 

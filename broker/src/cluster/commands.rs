@@ -7,13 +7,17 @@ use std::sync::Arc;
 use thalweg_cluster::AppendOutcome;
 use thalweg_metadata::config::StaticConfigs;
 use thalweg_metadata::controller::{Outcome, Refusal};
-use thalweg_metadata::{Controller, MetadataRecord};
+use thalweg_metadata::{Controller, MetadataImage, MetadataRecord};
 use thalweg_model::{ErrorCode, TopicPartition};
 use thalweg_replica::{Acks, DiskProblem, Origin};
+use tokio::task::spawn_blocking;
 
 use super::Cluster;
 use super::native_steps::HostSteps;
 use crate::task::{pause, spawn_local};
+
+/// Another thread encodes more records than these, which take about 5 ms.
+const INLINE_RECORDS_MAX: usize = 4_000;
 
 /// Turns a command into the records that carry it out.
 type Decide<'a> = Box<dyn FnOnce(&Controller<'_>) -> Vec<MetadataRecord> + 'a>;
@@ -138,7 +142,7 @@ impl Cluster {
         let placed = placed_partitions(&records);
         let cluster = Rc::clone(self);
         let commit_task = spawn_local(async move {
-            let committed = cluster.commit_metadata(&records).await;
+            let committed = cluster.commit_metadata(records, &image).await;
             cluster.replay_metadata();
             drop(command_guard);
             committed
@@ -155,9 +159,27 @@ impl Cluster {
         Ok(())
     }
 
-    async fn commit_metadata(&self, records: &[MetadataRecord]) -> Result<(), CommandError> {
-        let batch = MetadataRecord::to_batch(records, self.clock.now().wall)
-            .map_err(|error| CommandError::TooLarge(error.to_string()))?;
+    /// Commits the records that were decided on this image.
+    async fn commit_metadata(
+        self: &Rc<Self>,
+        records: Vec<MetadataRecord>,
+        image: &Arc<MetadataImage>,
+    ) -> Result<(), CommandError> {
+        let (count, now) = (records.len(), self.clock.now().wall);
+        let encode = move || MetadataRecord::to_batch(&records, now);
+        let batch = if count <= INLINE_RECORDS_MAX {
+            encode()
+        } else {
+            let encoded = spawn_blocking(encode).await;
+            encoded.map_err(|_cancelled| CommandError::stopping())?
+        };
+        let batch = batch.map_err(|error| CommandError::TooLarge(error.to_string()))?;
+
+        // Another node may have been the controller since the decision.
+        self.replay_metadata();
+        if !self.is_controller() || !Arc::ptr_eq(image, &self.image()) {
+            return Err(CommandError::NotController);
+        }
 
         let group = self.metadata_group();
         let group = group.ok_or(CommandError::NotController)?;

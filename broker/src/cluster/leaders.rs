@@ -165,16 +165,13 @@ impl Cluster {
     /// Whether some of these partitions may have leaders that this node cannot see because it is
     /// isolated.
     pub(crate) fn is_cut_off_from(&self, partitions: &[TopicPartition]) -> bool {
-        partitions
-            .iter()
-            .any(|&partition| !self.has_live_leader(partition))
-            && !self.reaches_quorum()
+        !self.reaches_quorum() && partitions.iter().any(|&it| !self.has_live_leader(it))
     }
 
     /// Waits until partitions that recently lost their leaders have new ones. A client that gets no
     /// leader retries long after the election is over.
     pub(crate) async fn await_elections(&self, mut partitions: Vec<TopicPartition>) {
-        loop {
+        while let Some(end) = self.election_deadline() {
             let changed = self.leaders_changed.notified();
             while partitions
                 .last()
@@ -182,9 +179,9 @@ impl Cluster {
             {
                 partitions.pop();
             }
-            let Some(end) = self.election_deadline().filter(|_| !partitions.is_empty()) else {
+            if partitions.is_empty() {
                 return;
-            };
+            }
             // Check again after a leader change and after the deadline alike.
             let _end = timeout_at(self.clock.instant(end), changed).await;
         }

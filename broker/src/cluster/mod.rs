@@ -207,8 +207,8 @@ impl Cluster {
     }
 
     /// The newest image; cheap.
-    pub(crate) fn image(&self) -> MetadataImage {
-        self.follower.borrow().image().clone()
+    pub(crate) fn image(&self) -> Arc<MetadataImage> {
+        self.follower.borrow().shared_image()
     }
 
     /// The offset after the last record in the image.

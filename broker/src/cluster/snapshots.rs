@@ -1,11 +1,13 @@
 //! The controller writes snapshots of the metadata log and deletes what precedes them (ADR 0022).
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use thalweg_cluster::snapshot;
 use thalweg_metadata::controller::Outcome;
 use thalweg_model::Offset;
+use tokio::task::spawn_blocking;
 
 use super::Cluster;
 use crate::limits::{CONTROLLER_TIMEOUT, MAINTENANCE_INTERVAL};
@@ -157,8 +159,14 @@ async fn trim(cluster: &Rc<Cluster>, too_large_at: &mut Option<Offset>) -> Optio
     {
         let confirmed_image = cluster.image();
         confirm_all(cluster, Offset::ZERO).await?;
+        let image = cluster.image();
+        let prepared = spawn_blocking(move || (snapshot::of(&image), image));
+        let (mut records, image) = prepared.await.ok()?;
         cluster.command(|controller| {
-            let mut records = snapshot::of(controller.image());
+            // A cluster whose metadata changes all the time needs its snapshots most.
+            if !Arc::ptr_eq(&image, &cluster.image()) {
+                records = snapshot::of(controller.image());
+            }
             if records.len() > RECORDS_MAX {
                 tracing::warn!(
                     "the metadata log is not trimmed: a snapshot would exceed {RECORDS_MAX} records"

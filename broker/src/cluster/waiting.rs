@@ -2,6 +2,7 @@
 //! to its operators meanwhile (ADR 0047).
 
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 
 use thalweg_cluster::Follower;
 use thalweg_cluster::metadata_log::METADATA_PARTITION;
@@ -20,7 +21,7 @@ use crate::random::random_uuid;
 pub(super) struct WaitingState {
     /// The image of the whole local log. After a crash, the part that is known to be committed may
     /// lack the revocation of an ACL or a password.
-    image: RefCell<Option<MetadataImage>>,
+    image: RefCell<Option<Arc<MetadataImage>>>,
     /// The last entry in that image.
     read_to: Cell<(Term, LogIndex)>,
     /// The most complete metadata log that another node has reported.
@@ -59,7 +60,7 @@ impl Cluster {
 
     /// The image whose ACLs and stored credentials apply to clients. A waiting node has none if it
     /// knows that its metadata is out of date. As in Kafka, only super users are authorized then.
-    pub(crate) fn access_image(&self) -> Option<MetadataImage> {
+    pub(crate) fn access_image(&self) -> Option<Arc<MetadataImage>> {
         if !self.is_waiting() || self.follower.borrow().is_current() || self.is_controller() {
             return Some(self.image());
         }
@@ -95,7 +96,7 @@ impl Cluster {
             && member.is_some_and(|member| member.replica == own.replica);
         state
             .image
-            .replace(is_whole.then(|| follower.image().clone()));
+            .replace(is_whole.then(|| follower.shared_image()));
         if is_whole {
             state.read_to.set(own.last);
         }

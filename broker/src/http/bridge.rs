@@ -349,10 +349,12 @@ async fn publish_images(
             () = cluster.image_changed() => {}
         }
         let is_open = is_serving || cluster.is_waiting();
+        let image = || MetadataImage::clone(&cluster.image());
+        let access = cluster.access_image().filter(|_| is_open);
         publisher.send_replace(Images {
-            serving: is_serving.then(|| cluster.image()),
-            waiting: cluster.is_waiting().then(|| cluster.image()),
-            access: cluster.access_image().filter(|_| is_open),
+            serving: is_serving.then(image),
+            waiting: cluster.is_waiting().then(image),
+            access: access.map(Arc::unwrap_or_clone),
         });
     }
 }

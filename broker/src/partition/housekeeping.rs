@@ -10,7 +10,7 @@ use thalweg_model::Now;
 use thalweg_replica::Shard;
 
 use super::Partitions;
-use crate::limits::{DIRECTORY_CHECK, DIRECTORY_CHECK_PARTITIONS, RETENTION_REPLICAS_PER_STEP};
+use crate::limits::{DIRECTORY_CHECK, DIRECTORY_CHECK_PARTITIONS};
 use crate::storage::data_dir::DataDir;
 use crate::task::pause;
 
@@ -35,12 +35,12 @@ pub(crate) async fn retention_loop(partitions: Rc<Partitions>) {
     }
 }
 
-/// Applies retention to all replicas, a few at a time.
+/// Applies retention to all replicas, between other work.
 pub(super) async fn retain(partitions: &Partitions, now: Now) {
     let all: Vec<_> =
         partitions.with_shard(|shard| shard.partitions().map(|(group, _)| group).collect());
-    for groups in all.chunks(RETENTION_REPLICAS_PER_STEP) {
-        partitions.with_shard(|shard| shard.retain_some(groups, now));
+    for group in all {
+        partitions.with_shard(|shard| shard.retain_some(&[group], now));
         partitions.run_effects();
         pause().await;
     }

@@ -1,6 +1,7 @@
 //! Replays the metadata log into the node's metadata image.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
@@ -63,7 +64,7 @@ pub struct Follower {
     /// The random id of this run of the node.
     incarnation: Uuid,
     previous_incarnation: Option<Uuid>,
-    image: MetadataImage,
+    image: Arc<MetadataImage>,
     /// Everything before is in the image.
     applied: Offset,
     is_current: bool,
@@ -92,7 +93,7 @@ impl Follower {
             node,
             incarnation,
             previous_incarnation: None,
-            image: MetadataImage::default(),
+            image: Arc::default(),
             applied: Offset::ZERO,
             is_current: false,
             has_gap: false,
@@ -106,6 +107,13 @@ impl Follower {
     #[must_use]
     pub fn image(&self) -> &MetadataImage {
         &self.image
+    }
+
+    /// The newest image, for less than the cost of a clone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shared_image(&self) -> Arc<MetadataImage> {
+        Arc::clone(&self.image)
     }
 
     /// The offset after the last record in the image.
@@ -199,18 +207,22 @@ impl Follower {
             let mut pending = Vec::new();
             let mut next = self.applied;
             for batch in &batches {
-                let records = MetadataRecord::from_batch(batch)?;
                 let base = Offset::from_wire(batch.header().base_offset).unwrap_or_default();
                 self.has_gap |= base > next;
                 next = batch.header().next_offset();
+                // Without a gap, the image already has everything that a snapshot holds.
+                if !self.has_gap && snapshot::has_marker(batch) {
+                    self.snapshot = base..next;
+                    continue;
+                }
+                let records = MetadataRecord::from_batch(batch)?;
                 match snapshot::content(&records) {
                     _ if self.has_gap && self.is_current => return Err(FollowError::Overtaken),
                     Some(content) => {
                         self.snapshot = base..next;
-                        if std::mem::take(&mut self.has_gap) {
-                            self.image = MetadataImage::default();
-                            pending = content.to_vec();
-                        }
+                        self.has_gap = false;
+                        self.image = Arc::default();
+                        pending = content.to_vec();
                     }
                     // A copied log may start before the snapshot. This node's registration is after
                     // it.
@@ -246,7 +258,7 @@ impl Follower {
         events: &mut Vec<MetadataEvent>,
     ) -> Result<(), ReplayError> {
         let (image, changes) = self.image.apply(records)?;
-        self.image = image;
+        self.image = Arc::new(image);
 
         if self.is_current {
             // The caller handles both events with the same image, which already lacks these topics.

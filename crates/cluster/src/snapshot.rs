@@ -1,8 +1,10 @@
 //! Snapshots of the metadata log: one batch with a marker and the whole image (ADR 0022).
 
+use bytes::Bytes;
 use thalweg_log::disk::Disk;
 use thalweg_metadata::record::FeatureLevelSet;
 use thalweg_metadata::{MetadataImage, MetadataRecord};
+use thalweg_model::batch::StoredBatch;
 use thalweg_replica::Shard;
 
 use crate::{FollowError, committed, metadata_log};
@@ -29,6 +31,15 @@ pub fn of(image: &MetadataImage) -> Vec<MetadataRecord> {
 #[must_use]
 pub fn content(batch: &[MetadataRecord]) -> Option<&[MetadataRecord]> {
     batch.strip_prefix(&[marker()])
+}
+
+/// Whether the batch is a snapshot. This decodes only its first record.
+pub(crate) fn has_marker(batch: &StoredBatch) -> bool {
+    batch.unpack().is_ok_and(|unpacked| {
+        let first = unpacked.records().next().and_then(|it| it.ok()?.value);
+        let first = first.and_then(|it| MetadataRecord::decode(&Bytes::copy_from_slice(it)).ok());
+        first == Some(marker())
+    })
 }
 
 /// Checks that the metadata log, if there is one, starts at offset 0 or has a snapshot.

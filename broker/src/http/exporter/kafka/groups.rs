@@ -79,16 +79,16 @@ impl Groups {
         page.family(names::GROUP_MEMBERS);
         for (group, members) in &self.members {
             page.sample(&[group.as_str()], members);
+            pause().await;
         }
         let same_topic =
             |a: &OffsetSample, b: &OffsetSample| a.group == b.group && a.topic == b.topic;
-        pause().await;
         page.family(names::GROUP_OFFSET_SUM);
         for topic in self.samples.chunk_by(same_topic) {
             let sum: u64 = topic.iter().map(|sample| sample.offset).sum();
             page.sample(&[topic[0].group.as_str(), topic[0].topic.as_str()], sum);
+            pause().await;
         }
-        pause().await;
         page.family(names::GROUP_LAG_SUM);
         for topic in self.samples.chunk_by(same_topic) {
             // A sum without some of its partitions would understate the lag.
@@ -96,6 +96,7 @@ impl Groups {
             if let Some(sum) = sum {
                 page.sample(&[topic[0].group.as_str(), topic[0].topic.as_str()], sum);
             }
+            pause().await;
         }
     }
 }

@@ -6,6 +6,8 @@
 //! ListPartitionReassignments, it names topics to every principal that may describe the cluster.
 //! Not done: a preview lists only its first 20,000 moves.
 
+use std::sync::Arc;
+
 use thalweg_cluster::balancer::{MoveStatus, NodeStatus, Status, Survey};
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::image::Intent;
@@ -45,7 +47,7 @@ async fn describe(
         progress(cluster.balancer_status()?)
     } else {
         let survey = cluster.with_balancer(|balancer, view| balancer.preview(view, previewed))?;
-        let image = image.clone();
+        let image = Arc::clone(&image);
         cluster
             .evaluate(survey, move |survey| progress(preview(survey, &image)))
             .await?

@@ -6,7 +6,7 @@
 //! as in Kafka, where only a streams group plugin sets it.
 //! Not done: nothing known.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use thalweg_coordinator::messages::{DeletedGroup, Reply as GroupReply};
@@ -20,23 +20,30 @@ use crate::coordinators::groups::OFFSETS_TOPIC;
 use crate::kafka::KafkaApi;
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
+use crate::task::pause;
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DeleteGroups, 0, 3, handle);
 
 fn handle(call: Call) -> Reply {
-    call.respond_later(serve)
+    call.respond_large(serve, |response| response.results.len())
 }
 
 async fn serve(request: DeleteGroupsRequest, caller: Caller) -> DeleteGroupsResponse {
     let mut seen = BTreeSet::new();
-    let names = request
+    let route = caller.kafka.cluster.route(OFFSETS_TOPIC);
+    let partitions = route.map_or(1, |route| route.locations.len());
+    let mut by_partition = BTreeMap::<_, Vec<_>>::new();
+    for name in request
         .groups_names
         .iter()
-        .filter(|name| seen.insert(*name));
-    let mut groups: Vec<GroupId> = names.map(|name| GroupId::from(&**name)).collect();
-    if let Some(route) = caller.kafka.cluster.route(OFFSETS_TOPIC) {
-        groups.sort_by_key(|group| group_partition(group, route.locations.len()));
+        .filter(|name| seen.insert(*name))
+    {
+        let group = GroupId::from(&**name);
+        let partition = group_partition(&group, partitions);
+        by_partition.entry(partition).or_default().push(group);
+        pause().await;
     }
+    let groups = Vec::from_iter(by_partition.into_values().flatten());
 
     // Submit all deletions before awaiting any, so that they are stored together.
     let mut pending = Vec::with_capacity(groups.len());
@@ -67,6 +74,7 @@ async fn serve(request: DeleteGroupsRequest, caller: Caller) -> DeleteGroupsResp
             error_code: error.code(),
             error_message: None,
         });
+        pause().await;
     }
 
     DeleteGroupsResponse {

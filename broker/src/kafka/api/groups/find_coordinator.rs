@@ -35,7 +35,7 @@ const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
 fn handle(call: Call) -> Reply {
-    call.respond_later(serve)
+    call.respond_large(serve, |response| response.coordinators.len())
 }
 
 async fn serve(request: FindCoordinatorRequest, caller: Caller) -> FindCoordinatorResponse {
