@@ -130,5 +130,8 @@ func (n *neighbour) growingRequests(topics, groups []string, batch []byte) []kms
 		revoke,
 		&kmsg.DeleteTopicsRequest{Version: 4, TimeoutMillis: 60_000, TopicNames: topics[:len(topics)/10]},
 		&kmsg.DeleteGroupsRequest{Version: 2, Groups: groups},
+		&kmsg.CreateTopicsRequest{Version: 4, TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{
+			{Topic: "wide", NumPartitions: int32(n.scaled(1_000)), ReplicationFactor: int16(n.replicas)},
+		}},
 	}
 }

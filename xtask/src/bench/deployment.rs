@@ -63,6 +63,7 @@ pub(super) struct Deployment {
     pub(super) secure_flags: Vec<String>,
     /// The directory of each node.
     pub(super) homes: Vec<PathBuf>,
+    home: PathBuf,
     nodes: Nodes,
 }
 
@@ -114,13 +115,13 @@ impl Contender {
                 Vec::from_iter(settings.map(|(key, value)| (key.as_str(), value.as_str())));
             Nodes::Three(ThreeNodeCluster::prepare(
                 self.binary.as_deref(),
-                home,
+                home.clone(),
                 port,
                 &settings,
             )?)
         } else {
             let place = BrokerSpec {
-                home,
+                home: home.clone(),
                 port,
                 thalweg: self.binary.clone(),
                 overrides: settings,
@@ -132,6 +133,7 @@ impl Contender {
             is_kafka: self.binary.is_none(),
             address: loopback(port),
             secure_flags,
+            home,
             homes,
             nodes,
         })
@@ -255,6 +257,13 @@ impl Deployment {
 
 impl Drop for Deployment {
     fn drop(&mut self) {
+        // The logs stay in the suite's directory, which is kept after a failure.
+        for (home, id) in self.homes.iter().zip(1..) {
+            let _never_started = fs::rename(
+                home.join("server.log"),
+                self.home.with_added_extension(format!("{id}.log")),
+            );
+        }
         if let Err(error) = self.discard() {
             eprintln!("cannot end {}: {error:#}", self.label);
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use thalweg_testkit::Signal;
 
 use super::{Entry, Suite};
 use crate::bench::deployment::{Deployment, Topology};
@@ -25,12 +26,13 @@ pub(super) const SUITE: Suite = Suite {
     title: "Failover",
     method: include_str!("cluster.md"),
     is_charted: false,
-    scenarios: || vec![FORM, KILL, STOP],
+    scenarios: || vec![FORM, KILL, FREEZE, STOP],
     run,
 };
 
 const FORM: Entry = Entry::new("form", "Three nodes start without data");
 const KILL: Entry = Entry::new("kill", "A node gets `kill -9`");
+const FREEZE: Entry = Entry::new("freeze", "A node gets SIGSTOP");
 const STOP: Entry = Entry::new("stop", "A node is stopped cleanly");
 
 const ROUNDS: u32 = 10;
@@ -196,7 +198,7 @@ fn start_writers(
     ])
 }
 
-/// Kills or stops a node and starts it again. Returns each client's longest delay in milliseconds.
+/// Kills, freezes or stops a node and starts it again. Returns each client's longest delay in milliseconds.
 fn lose_node(
     session: &Session<'_>,
     cluster: &mut ThreeNodeCluster,
@@ -211,10 +213,15 @@ fn lose_node(
     }
     if loss == KILL.name {
         cluster.kill(node)?;
+    } else if loss == FREEZE.name {
+        cluster.pids()[node - 1].signal(Signal::STOP)?;
     } else {
         cluster.stop(node)?;
     }
     let delays = longest_delays(writers)?;
+    if loss == FREEZE.name {
+        cluster.kill(node)?;
+    }
     cluster.start_missing()?;
     Ok(delays)
 }

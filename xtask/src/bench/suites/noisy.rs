@@ -47,7 +47,7 @@ const LOADS: [Entry; 6] = [
     ),
     Entry::new(
         "requests",
-        "With 10,000 topics and 50,000 each of groups, producers and ACLs, ten connections send each of 17 requests whose cost grows with those",
+        "With 10,000 topics and 50,000 each of groups, producers and ACLs, ten connections send each of 18 requests whose cost grows with those",
     ),
 ];
 
