@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::broker::Broker;
 use crate::connectors::Postgres;
 use crate::job::{flow, template};
+use crate::process::Process;
 use crate::{Result, figures, server};
 
 const TABLES: [&str; 8] = [
@@ -19,7 +20,7 @@ const BOUNDED: &str = "/*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */";
 const POLL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Returns the rows of a query as sorted lines of CSV.
-fn ask(broker: &Broker, sql: &str) -> Result<Vec<String>> {
+pub(crate) fn ask(broker: &Broker, sql: &str) -> Result<Vec<String>> {
     let mut shell = Command::new(&broker.worker);
     shell.args([
         "sql",
@@ -39,24 +40,27 @@ fn ask(broker: &Broker, sql: &str) -> Result<Vec<String>> {
     ))
 }
 
-fn sorted<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<String> {
+pub(crate) fn sorted<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut lines = Vec::from_iter(lines.map(|it| it.replace('|', ",")));
     lines.sort();
     lines
 }
 
-/// Fills the tables, and copies them to the topics that start with `source`.
-fn capture(broker: &Broker, database: &Postgres, source: &str, rows: u64) -> Result {
-    database.sql("DROP SCHEMA public CASCADE; CREATE SCHEMA public")?;
-    database.sql(&template(&["backfill-tables"])?.replace("{rows}", &rows.to_string()))?;
+/// Copies tables to the topics that start with `source`, and returns the running connector.
+pub(crate) fn capture(
+    broker: &Broker,
+    database: &Postgres,
+    source: &str,
+    tables: &[&str],
+) -> Result<Process> {
     let file = format!(
         "meta: {{name: {source}, type: postgres-source, topic: {source}}}\n\
-         postgres: {{url: '{}', tables: {TABLES:?}, topic-per-table: true}}",
+         postgres: {{url: '{}', tables: {tables:?}, topic-per-table: true}}",
         database.url
     );
     std::fs::write(broker.directory.path().join("source.yaml"), file)?;
     let job = flow(broker, &["run", "source.yaml"])?;
-    for table in TABLES {
+    for table in tables {
         let count = database.sql(&format!("SELECT count(*) FROM {table}"))?;
         let sql = format!(r#"SELECT count(*) FROM typed."{source}.public.{table}""#);
         while !ask(broker, &sql).is_ok_and(|it| it == [count.as_str()]) {
@@ -66,7 +70,7 @@ fn capture(broker: &Broker, database: &Postgres, source: &str, rows: u64) -> Res
             std::thread::sleep(POLL_PAUSE);
         }
     }
-    job.stop().map(drop)
+    Ok(job)
 }
 
 /// Makes a query read the captured tables.
@@ -83,7 +87,9 @@ pub(crate) fn measure(broker: &Broker, sizes: &[u64]) -> Result {
     let (database, cases) = (Postgres::start(broker)?, template(&["backfills"])?);
     for rows in sizes {
         let source = format!("shop{rows}");
-        capture(broker, &database, &source, *rows)?;
+        database.sql("DROP SCHEMA public CASCADE; CREATE SCHEMA public")?;
+        database.sql(&template(&["backfill-tables"])?.replace("{rows}", &rows.to_string()))?;
+        capture(broker, &database, &source, &TABLES)?.stop()?;
         for (name, query) in cases.split("-- ").filter_map(|it| it.split_once('\n')) {
             let query = query.trim_end().trim_end_matches(';');
             let view = format!("{source}_{}", name.replace(' ', "_"));

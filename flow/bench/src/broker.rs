@@ -77,6 +77,31 @@ impl Broker {
         Ok((done, self.node.pid().usage()?.cpu_seconds - before))
     }
 
+    /// Returns the size of the record batches in the topics of jobs and tables.
+    pub(crate) fn stored_bytes(&self) -> Result<usize> {
+        self.runtime.block_on(async {
+            let mut bytes = 0;
+            let topics = self.client.metadata(None, false).await?.topics.into_iter();
+            for topic in topics.filter(|it| !it.is_internal) {
+                let name = topic.name.map(String::from).unwrap_or_default();
+                for partition in 0..topic.partitions.len() as i32 {
+                    let mut fetcher = self.reader_of(&name, &[partition]).fetcher;
+                    while let Some(fetched) = fetcher.poll().await?.pop() {
+                        bytes += fetched
+                            .batches
+                            .iter()
+                            .map(|it| it.bytes().len())
+                            .sum::<usize>();
+                        if fetched.next_offset >= fetched.end_offset {
+                            break;
+                        }
+                    }
+                }
+            }
+            Ok(bytes)
+        })
+    }
+
     pub(crate) fn create(&self, name: &str) -> Result {
         self.runtime.block_on(self.client.ensure_topic(&NewTopic {
             name,

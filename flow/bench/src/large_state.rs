@@ -1,4 +1,4 @@
-//! Compares jobs that have ten times as much state as `--memory` with the same jobs in memory.
+//! Compares jobs whose state is large for their `--memory` with the same jobs under an ample limit.
 
 use std::collections::HashMap;
 
@@ -9,9 +9,8 @@ use crate::digest::hash;
 use crate::job::{Input, Job, template};
 use crate::{Result, figures};
 
-const STATE_PER_MEMORY: u64 = 10;
-/// With this multiple of the small limit, no key leaves the cache.
-const AMPLE_PER_MEMORY: u64 = 200;
+/// With a limit of this multiple of the state, all keys stay hot.
+const AMPLE_PER_STATE: u64 = 20;
 /// One record of so many has a new key.
 const RECORDS_PER_KEY: u64 = 3;
 const NOTE_BYTES: usize = 80;
@@ -45,11 +44,11 @@ const fn case(name: &'static str, script: &'static str, access: Access, key_byte
 
 const SMALL_GROUPS: &str = "small_groups";
 const CASES: [Case; 5] = [
-    case("GROUP BY, even", "large_groups", Access::Even, 125),
-    case("GROUP BY, skewed", "large_groups", Access::Skewed, 125),
+    case("GROUP BY, even", "large_groups", Access::Even, 132),
+    case("GROUP BY, skewed", "large_groups", Access::Skewed, 132),
     case("GROUP BY, small keys", SMALL_GROUPS, Access::Even, 175),
-    case("join, even", "large_join", Access::Even, 400),
-    case("join, skewed", "large_join", Access::Skewed, 320),
+    case("join, even", "large_join", Access::Even, 510),
+    case("join, skewed", "large_join", Access::Skewed, 460),
 ];
 
 impl Case {
@@ -87,17 +86,37 @@ fn state_mib(broker: &Broker, job: &Job<'_>) -> Result<f64> {
     Ok(sizes.values().sum::<usize>() as f64 / f64::from(1 << 20))
 }
 
-pub(crate) fn measure(broker: &Broker, memory_mib: u64) -> Result {
-    for (index, case) in CASES.iter().enumerate() {
+pub(crate) fn beyond_memory(broker: &Broker, memory_mib: u64) -> Result {
+    compare(
+        broker,
+        &CASES,
+        ("beyond memory", memory_mib),
+        10 * (memory_mib << 20),
+    )
+}
+
+pub(crate) fn within_memory(broker: &Broker, memory_mib: u64) -> Result {
+    let cases = Vec::from_iter(CASES.into_iter().filter(|it| it.script != SMALL_GROUPS));
+    compare(
+        broker,
+        &cases,
+        ("packed", memory_mib),
+        (memory_mib << 20) * 2 / 5,
+    )
+}
+
+/// `limited` has the name of a variant, and its limit in MiB.
+fn compare(broker: &Broker, cases: &[Case], limited: (&str, u64), state_bytes: u64) -> Result {
+    for (index, case) in cases.iter().enumerate() {
         let topic = format!("records-{index}");
-        let keys = STATE_PER_MEMORY * (memory_mib << 20) / case.key_bytes;
+        let keys = state_bytes / case.key_bytes;
         let records = (0..keys * RECORDS_PER_KEY).map(|number| case.record(number));
         broker.writer(&topic)?.write(records)?;
 
         let mut expected = None;
         for (variant, limit) in [
-            ("in memory", memory_mib * AMPLE_PER_MEMORY),
-            ("beyond memory", memory_mib),
+            ("in memory", (state_bytes * AMPLE_PER_STATE) >> 20),
+            limited,
         ] {
             let job = Job::new(broker, &template(&[case.script])?, Input::Bounded(&topic))?;
             let usage = job

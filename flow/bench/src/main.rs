@@ -23,7 +23,9 @@ mod nexmark;
 mod operation;
 mod operators;
 mod process;
+mod scans;
 mod server;
+mod serving;
 mod simplified_events;
 mod sinks;
 mod threads;
@@ -57,6 +59,8 @@ enum Measurement {
     Keys,
     /// CPU time with ten times as much state as `--memory`, beside the same job in memory.
     BeyondMemory,
+    /// The same with state of 40 % of `--memory`.
+    WithinMemory,
     /// CPU time with one thread and with two, and the share of the busiest thread.
     Threads,
     /// Peak memory with one thread and with four.
@@ -85,6 +89,12 @@ enum Measurement {
     Connectors,
     /// CPU time and memory of the backfills of views, beside the same queries.
     Backfills,
+    /// CPU time of a lookup and of a range by key, in a captured table and in a view.
+    Lookups,
+    /// CPU time and writes of thirty idle views.
+    Idle,
+    /// CPU time of queries on a JSON topic, beside DuckDB on a file.
+    Scans,
 }
 
 /// Measures thalweg-flow, and prints figures as JSON. Exits with 1 if a job fails or gives a wrong
@@ -106,12 +116,15 @@ struct Arguments {
     /// The number of keys of the measurements `keys`, `standby` and `savepoint`.
     #[arg(long, default_value_t = 20_000_000, value_parser = clap::value_parser!(u64).range(1_000..=1_000_000_000))]
     keys: u64,
-    /// The rows of the largest tables of the measurement `backfills`.
+    /// The rows of the largest tables of the measurements `backfills` and `lookups`.
     #[arg(long, value_delimiter = ',', default_value = "100000,1000000", value_parser = clap::value_parser!(u64).range(3_000..=100_000_000))]
     rows: Vec<u64>,
-    /// The limit of the measurement `beyond-memory`, in MiB.
-    #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u64).range(16..=1024))]
-    memory: u64,
+    /// The limit of `beyond-memory` and `within-memory`, in MiB [default: 32 and 512].
+    #[arg(long, value_parser = clap::value_parser!(u64).range(16..=1024))]
+    memory: Option<u64>,
+    /// How long `idle` lets its jobs settle, and how long it then measures.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    idle_seconds: u64,
     /// Keeps the figures of each query and engine, and skips those that it has. Each round needs a
     /// directory of its own.
     #[arg(long, value_name = "DIR")]
@@ -154,7 +167,15 @@ fn run(arguments: &Arguments) -> Result {
             Measurement::MysqlCdc => mysql_cdc::measure(&broker, arguments.events() / 4)?,
             Measurement::Reread => mysql_cdc::reread(&broker, arguments.events() * 5)?,
             Measurement::Keys => operation::many_keys(&broker, arguments.keys)?,
-            Measurement::BeyondMemory => large_state::measure(&broker, arguments.memory)?,
+            Measurement::BeyondMemory => {
+                large_state::beyond_memory(&broker, arguments.memory.unwrap_or(32))?
+            }
+            Measurement::WithinMemory => {
+                large_state::within_memory(&broker, arguments.memory.unwrap_or(512))?
+            }
+            Measurement::Lookups => serving::lookups(&broker, &arguments.rows)?,
+            Measurement::Idle => serving::idle(&broker, arguments.idle_seconds)?,
+            Measurement::Scans => scans::measure(&broker, arguments.events())?,
             Measurement::Threads => threads::cpu_time(&broker, arguments)?,
             Measurement::Memory => threads::memory(&broker, arguments)?,
             Measurement::Functions => functions::measure(&broker, arguments.events())?,

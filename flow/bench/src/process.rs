@@ -50,6 +50,21 @@ impl Process {
         format!("/proc/{}", self.child.id()).into()
     }
 
+    /// Returns how often its threads have gone to sleep.
+    pub(crate) fn wake_ups(&self) -> Result<f64> {
+        let of_thread = |thread: fs::DirEntry| {
+            let status = fs::read_to_string(thread.path().join("status")).ok()?;
+            let count = status
+                .lines()
+                .find_map(|it| it.strip_prefix("voluntary_ctxt_switches:"))?;
+            count.trim().parse::<f64>().ok()
+        };
+        Ok(fs::read_dir(self.directory().join("task"))?
+            .flatten()
+            .filter_map(of_thread)
+            .sum())
+    }
+
     /// None once the process has exited.
     pub(crate) fn peak_mib(&self) -> Option<f64> {
         let status = fs::read_to_string(self.directory().join("status")).ok()?;

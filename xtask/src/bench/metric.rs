@@ -78,6 +78,8 @@ metrics! {
     RecordsPerCpuSecondOfAll: Main, "records per CPU-s, servers included";
     CpuSeconds: Main, "CPU-s";
     BrokerCpuSeconds: Condition, "broker CPU-s";
+    CpuMsPerQuery: Main, "CPU-ms per query";
+    BrokerCpuMsPerQuery: Condition, "broker, CPU-ms per query";
     PeakMebibytes: Main, "peak RSS, MiB";
     StateMebibytes: Condition, "state, MiB";
     ResultRows: Detail, "result rows";
@@ -109,6 +111,9 @@ metrics! {
     StopSeconds: Main, "clean stop, s";
     StartAfterStopSeconds: Main, "start after a clean stop, s";
     IdleCpuPercent: Main, "idle CPU, % of a core";
+    BrokerIdleCpuPercent: Condition, "idle CPU of the broker, % of a core";
+    WakeUpsPerSecond: Condition, "wake-ups/s";
+    MegabytesPerDay: Main, "written, MB per day";
     ResidentMegabytes: Main, "resident memory, MB";
 
     DeviceWriteRate: Condition, "written to the device, MB/s";

@@ -152,9 +152,12 @@ pub(super) struct Options {
     /// The number of keys of the scenario keys.
     #[arg(long, default_value_t = 20_000_000, help_heading = "Suite worker")]
     pub(super) keys: u64,
-    /// The limit of the scenario beyond-memory, in MiB.
-    #[arg(long, default_value_t = 32, help_heading = "Suite worker")]
-    pub(super) memory: u64,
+    /// The limit of the scenarios beyond-memory and within-memory, in MiB [default: 32 and 512].
+    #[arg(long, help_heading = "Suite worker")]
+    pub(super) memory: Option<u64>,
+    /// The rows of the largest tables of the scenarios backfills and lookups [default: 100000,1000000].
+    #[arg(long, value_delimiter = ',', help_heading = "Suite worker")]
+    pub(super) rows: Vec<u64>,
     /// Keeps the figures of each round and query beside Flink in this directory, and skips those
     /// that it has.
     #[arg(long, help_heading = "Suite worker")]

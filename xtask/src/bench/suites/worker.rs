@@ -30,8 +30,9 @@ const WORKER: &str = "thalweg-flow";
 const OLDER_WORKER: &str = "older thalweg-flow";
 const FLINK: &str = "Flink";
 const FLINK_ON_ROCKSDB: &str = "Flink on RocksDB";
+const ON_POSTGRES: [&str; 4] = ["connectors", "backfills", "lookups", "idle"];
 
-const SCENARIOS: [Entry; 22] = [
+const SCENARIOS: [Entry; 26] = [
     Entry::new(
         "nexmark",
         "The 23 queries of the standard Nexmark that Flink runs",
@@ -61,6 +62,25 @@ const SCENARIOS: [Entry; 22] = [
          with a limit that holds it all. Every third record has a new key. The others have an \
          earlier one, either evenly or skewed as in Zipf's law. The small keys take ten times the \
          limit in the cache, and far less when stored",
+    ),
+    Entry::new(
+        "within-memory",
+        "The jobs of `beyond-memory` with stored state of 40 % of `--memory`",
+    ),
+    Entry::new(
+        "scans",
+        "The shell queries JSON bids in four partitions, and DuckDB the same records in a file, on \
+         one thread. CPU time counts from start to exit",
+    ),
+    Entry::new(
+        "lookups",
+        "One `psql` session sends 200 queries for a key or a range of keys, after a first query \
+         has copied the table to the worker",
+    ),
+    Entry::new(
+        "idle",
+        "One worker runs thirty views of a captured table, and is measured for 100 s after 100 s \
+         without a change. The writes are the record batches in the topics of jobs and tables",
     ),
     Entry::new(
         "backfills",
@@ -204,6 +224,8 @@ fn measure(
         "nexmark" => vec![FLINK, FLINK_ON_ROCKSDB, WORKER],
         "simplified" => vec![FLINK, WORKER],
         "beyond-memory" => vec!["in memory", "beyond memory"],
+        "within-memory" => vec!["in memory", "packed"],
+        "scans" => vec!["DuckDB", WORKER],
         "backfills" => vec!["query", "view"],
         "threads" => vec!["1 thread", "2 threads"],
         "memory" => vec!["1 thread", "4 threads"],
@@ -213,7 +235,7 @@ fn measure(
         session.record_program("Apache Flink", Program::flink()?);
         session.record_program("Java", Program::java()?);
     }
-    if name.ends_with("-sink") {
+    if name.ends_with("-sink") || name == "scans" {
         output(Command::new(paths::workspace_root().join("scripts/setup.sh")).arg("connectors"))?;
     }
     if let ("keys", Some(older)) = (name, older_worker(session)?) {
@@ -221,7 +243,7 @@ fn measure(
         systems.insert(0, OLDER_WORKER);
         workers.push((OLDER_WORKER, older));
     }
-    if name == "connectors" {
+    if ON_POSTGRES.contains(&name) {
         output(Command::new(paths::workspace_root().join("scripts/setup.sh")).arg("postgres"))?;
     } else if matches!(name, "mysql-cdc" | "reread") {
         output(Command::new(paths::workspace_root().join("scripts/setup.sh")).arg("mysql"))?;
@@ -267,8 +289,10 @@ fn empty_outcome(session: &Session<'_>, name: &str) -> Outcome {
     conditions.push(format!("rounds: {}", rounds(session)));
     match name {
         "keys" | "standby" | "savepoint" => conditions.push(format!("keys: {}", options.keys)),
-        "start" | "takeover" | "backfills" => {}
-        "beyond-memory" => conditions.push(format!("`--memory`: {} MiB", options.memory)),
+        "start" | "takeover" | "backfills" | "lookups" | "idle" => {}
+        "beyond-memory" | "within-memory" => {
+            conditions.push(format!("`--memory`: {} MiB", memory(session, name)))
+        }
         _ => conditions.push(format!("events: {}", events(session, name))),
     }
     if matches!(name, "nexmark" | "threads" | "memory") {
@@ -289,6 +313,11 @@ fn empty_outcome(session: &Session<'_>, name: &str) -> Outcome {
     outcome
 }
 
+fn memory(session: &Session<'_>, name: &str) -> u64 {
+    let default = if name == "within-memory" { 512 } else { 32 };
+    session.options.memory.unwrap_or(default)
+}
+
 fn events(session: &Session<'_>, name: &str) -> u64 {
     let default = if name == "nexmark" {
         10_000_000
@@ -304,7 +333,8 @@ fn command(session: &Session<'_>, driver: &Path, worker: &Path, name: &str) -> R
     command.arg("--broker").arg(session.broker()?);
     command.arg("--worker").arg(worker);
     command.arg(format!("--events={}", events(session, name)));
-    command.arg(format!("--memory={}", options.memory));
+    command.arg(format!("--memory={}", memory(session, name)));
+    command.args(options.rows.iter().map(|it| format!("--rows={it}")));
     command.arg(format!("--rate={}", options.event_rate));
     command.arg(format!("--keys={}", options.keys));
     command.args(
@@ -318,7 +348,7 @@ fn command(session: &Session<'_>, driver: &Path, worker: &Path, name: &str) -> R
         command.arg("--flink-cache").arg(directory);
     }
     // PostgreSQL and OpenSearch may run as another user, who cannot access the cache folder.
-    if !matches!(name, "connectors" | "search-sink") {
+    if !ON_POSTGRES.contains(&name) && name != "search-sink" {
         command.env("TMPDIR", session.home);
     }
     command.env(
