@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 use crate::{DataType, Value, Zone};
 
+/// Both engines refuse with this to write a number whose own scale they do not have.
+pub const LOST_SCALE: &str = "this number is stored with the places of its column, so its text would differ from PostgreSQL's; use round(…, digits) or trim_scale(…) first";
+
 /// What a function takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FunctionKind {

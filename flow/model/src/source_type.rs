@@ -16,6 +16,8 @@ pub enum SourceType {
     Caseless,
     /// `interval`, in PostgreSQL's default style.
     Interval,
+    /// `time`, whose microseconds a `TIME` cannot hold. Its text sorts as the times do.
+    Time,
     /// An enum with its labels in order.
     Enum(Vec<String>),
     /// `json`, which is compared as text.
@@ -34,6 +36,7 @@ impl SourceType {
             ("char" | "bpchar", length) => Self::Padded(length.parse().ok()),
             ("citext", _) => Self::Caseless,
             ("interval", _) => Self::Interval,
+            ("time", _) => Self::Time,
             ("enum", list) => labels(list).map_or(Self::Opaque, Self::Enum),
             ("json", _) => Self::Json,
             ("jsonb", _) => Self::Jsonb,
@@ -85,7 +88,7 @@ impl SourceType {
     pub fn has_one_spelling(&self) -> bool {
         matches!(
             self,
-            Self::Padded(Some(_)) | Self::Enum(_) | Self::Opaque | Self::Json
+            Self::Padded(Some(_)) | Self::Time | Self::Enum(_) | Self::Opaque | Self::Json
         )
     }
 
@@ -95,6 +98,7 @@ impl SourceType {
             Self::Padded(_) => "a char(n)",
             Self::Caseless => "a citext",
             Self::Interval => "an interval",
+            Self::Time => "a time",
             Self::Enum(_) => "an enum",
             Self::Json => "a json",
             Self::Jsonb => "a jsonb",
@@ -131,6 +135,7 @@ impl fmt::Display for SourceType {
             Self::Padded(None) => f.write_str("bpchar"),
             Self::Caseless => f.write_str("citext"),
             Self::Interval => f.write_str("interval"),
+            Self::Time => f.write_str("time"),
             Self::Enum(labels) => {
                 let quote = |label: &String| format!("'{}'", label.replace('\'', "''"));
                 let quoted = Vec::from_iter(labels.iter().map(quote));

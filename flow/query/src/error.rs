@@ -97,10 +97,23 @@ impl Error {
         Self::new(code::UNSUPPORTED, cause)
     }
 
-    /// Whether the user lacks a right.
+    /// Other writers have kept a statement from its change.
     #[doc(hidden)]
-    pub fn is_denial(&self) -> bool {
-        self.code == code::PRIVILEGE
+    pub fn conflict(cause: impl ToString) -> Self {
+        Self::new(code::RETRY, cause)
+    }
+
+    /// Whether the statement's own text is the cause, rather than rights, values or an outage.
+    #[doc(hidden)]
+    pub fn is_of_text(&self) -> bool {
+        [
+            code::UNSUPPORTED,
+            code::INVALID,
+            code::SYNTAX,
+            code::UNDEFINED_COLUMN,
+            code::UNDEFINED_FUNCTION,
+        ]
+        .contains(&self.code)
     }
 
     /// Names a statement that the engine does not run.

@@ -32,8 +32,10 @@ pub(crate) fn text(array: &dyn Array, row: usize) -> Result<Option<String>> {
             format!("\\x{}", plain()?)
         }
         DataType::Decimal256(..) => of_dialect()?,
-        // An infinite one is beyond Arrow's calendar.
-        DataType::Date32 | DataType::Timestamp(..) => plain().or_else(|_| of_dialect())?,
+        // Arrow has neither infinity nor `24:00:00`.
+        DataType::Date32 | DataType::Time64(_) | DataType::Timestamp(..) => {
+            plain().or_else(|_| of_dialect())?
+        }
         DataType::Float32 | DataType::Float64 => plain()?.replace("inf", "Infinity"),
         _ => plain()?,
     }))

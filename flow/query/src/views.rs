@@ -1,25 +1,28 @@
 //! Plain views, whose queries are planned where they are read, with the rights of the reader.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::catalog::TableProvider;
+use datafusion::common::TableReference;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::datasource::ViewTable;
+use datafusion::datasource::{ViewTable, provider_as_source};
 use datafusion::logical_expr::{Expr as Planned, LogicalPlan, LogicalPlanBuilder, Projection};
 use datafusion::sql::sqlparser::ast::{Expr, SelectItem, Statement};
-use flow_model::{DataType, Field, SourceType};
+use flow_model::{DataType, Field, SourceType, Zone};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 
-use crate::catalog::spelling;
+use crate::catalog::{resolve, spelling};
 use crate::dialect::job_values::job_type;
 use crate::error::code;
 use crate::key_catalogs::call_of;
 use crate::result_names::{items, shown};
 use crate::walk::{visit_expressions, visit_expressions_mut};
-use crate::{Catalog, Engine, Error, Result, Rows, Scan, Table, syntax, system};
+use crate::{
+    Catalog, Engine, Error, Result, Rows, Scan, Table, dialect, record_columns, syntax, system,
+};
 
 /// How many views may be on top of each other.
 const DEPTH_MAX: usize = 16;
@@ -34,6 +37,8 @@ pub struct View {
     pub fields: Vec<Field>,
     /// The names of those in a query with `*`, which may have more by now. Otherwise this is empty.
     pub picked: Vec<String>,
+    /// The columns that its tables had then, by their names in lower case.
+    pub known: BTreeMap<String, Vec<String>>,
 }
 
 /// A view that is about to be stored.
@@ -83,6 +88,7 @@ impl Engine {
         &'a self,
         query: &'a str,
         names: &'a [String],
+        zone: Zone,
     ) -> BoxFuture<'a, Result<PlannedView>> {
         Box::pin(async move {
             let statement = syntax::parse_one(query)?;
@@ -95,7 +101,8 @@ impl Engine {
                     SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..)
                 )
             });
-            let schema = self.schema(self.nested().plan_within_limits(query).await?)?;
+            let plan = self.analyzed(self.nested().plan_within_limits(query).await?)?;
+            let schema = plan.schema();
             let own = Vec::from_iter(schema.fields().iter().map(|it| it.name().clone()));
             if names.len() > own.len() {
                 return Err(Error::invalid(format!(
@@ -117,24 +124,80 @@ impl Engine {
                     .filter(|it| *it != DataType::Null);
                 fields.push(Field::new(
                     name,
-                    data_type.map_or(DataType::String, |it| SourceType::untagged(&it)),
+                    data_type.map_or(DataType::String, |it| {
+                        if it == SourceType::Time.data_type() {
+                            DataType::Time(6)
+                        } else {
+                            SourceType::untagged(&it)
+                        }
+                    }),
                 ));
             }
             let (tables, named) = (self.catalog.list(true).await?, self.inputs(&statement)?);
             let inputs = named
                 .iter()
                 .filter_map(|(schema, name)| spelling(&tables, schema, name));
+            let inputs = Vec::from_iter(inputs.map(|it| (it.0.to_owned(), it.1.to_owned())));
+            let known = self.columns_of(&inputs).await?;
             Ok(PlannedView {
-                inputs: inputs
-                    .map(|it| (it.0.to_owned(), it.1.to_owned()))
-                    .collect(),
+                inputs,
                 view: View {
-                    query: query.to_owned(),
+                    query: dialect::with_offsets(query, &plan, zone)?,
+                    known,
                     fields,
                     picked: if has_wildcard { own } else { Vec::new() },
                 },
             })
         })
+    }
+
+    /// Returns each name that a query can use for a column of these tables.
+    async fn columns_of(
+        &self,
+        tables: &[(String, String)],
+    ) -> Result<BTreeMap<String, Vec<String>>> {
+        let mut known = BTreeMap::<_, Vec<_>>::new();
+        for (schema, name) in tables {
+            let table = resolve(&self.catalog, schema, name).await?;
+            let forms = [
+                table.typed(),
+                record_columns::extended(&table).map(|it| it.0),
+                Some(table),
+            ];
+            let names = known.entry(name.to_lowercase()).or_default();
+            for form in forms.iter().flatten() {
+                names.extend(form.fields().iter().map(|it| it.name.clone()));
+            }
+            names.sort();
+            names.dedup();
+        }
+        Ok(known)
+    }
+
+    /// Hides the columns that a table has gained since the view that reads it was created.
+    pub(crate) fn without_later_columns(
+        &self,
+        name: &str,
+        table: Arc<dyn TableProvider>,
+    ) -> Result<Arc<dyn TableProvider>> {
+        let known = self.known.get(&name.to_lowercase());
+        let is_known = |column: &String| known.is_none_or(|it| it.contains(column));
+        if table.schema().fields().iter().all(|it| is_known(it.name())) {
+            return Ok(table);
+        }
+        let scan =
+            LogicalPlanBuilder::scan(TableReference::bare(name), provider_as_source(table), None)?
+                .build()?;
+        let columns = scan
+            .schema()
+            .columns()
+            .into_iter()
+            .filter(|it| is_known(&it.name));
+        let plan = Projection::try_new(columns.map(Planned::Column).collect(), Arc::new(scan))?;
+        Ok(Arc::new(ViewTable::new(
+            LogicalPlan::Projection(plan),
+            None,
+        )))
     }
 
     /// Returns the definition of the table of this name, if a query defines it.
@@ -186,7 +249,11 @@ impl Engine {
                     format!("view `{name}`: {error}"),
                 )
             };
-            let plan = self.plan_within_limits(&view.query).await.map_err(failed)?;
+            let plan = self
+                .inside(view)
+                .plan_within_limits(&view.query)
+                .await
+                .map_err(failed)?;
             let (all, mut columns) = (plan.schema().columns(), Vec::new());
             for (at, field) in view.fields.iter().enumerate() {
                 let column = match view.picked.get(at) {

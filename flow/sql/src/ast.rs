@@ -159,6 +159,8 @@ pub(crate) struct TableDefinition {
     pub(crate) rules: crate::planner::Rules,
     /// The columns of text that have another type in their database.
     pub(crate) source_types: Vec<(String, flow_model::SourceType)>,
+    /// The lengths that the cluster enforces, by column.
+    pub(crate) lengths: std::collections::BTreeMap<String, crate::Length>,
 }
 
 /// A stored or a computed column.

@@ -1,5 +1,7 @@
 //! The tables that a script may use without declaring them.
 
+use std::collections::BTreeMap;
+
 use flow_model::{DataType, Field, Options};
 use flow_plan::{Column, Table};
 
@@ -168,16 +170,28 @@ pub fn declaration_with(table: &Table, watermark: Option<String>) -> String {
 }
 
 /// Returns the statement with which a catalog describes a view that has the columns of `table`. They
-/// are the `picked` ones of the query, or else all of them.
+/// are the `picked` ones of the query, or else all of them. The `known` columns of its tables
+/// precede it.
 #[doc(hidden)]
-pub fn view_declaration(table: &Table, query: &str, picked: &[String]) -> String {
+pub fn view_declaration(
+    table: &Table,
+    query: &str,
+    picked: &[String],
+    known: &BTreeMap<String, Vec<String>>,
+) -> String {
+    let list = |names: &[String]| Vec::from_iter(names.iter().map(|it| quoted(it))).join(", ");
+    let known = String::from_iter(
+        known
+            .iter()
+            .map(|(name, columns)| format!("TABLE {} ({});\n", quoted(name), list(columns))),
+    );
     let columns = Vec::from_iter(table.columns.iter().map(|it| quoted(&it.name)));
     let start = format!(
-        "CREATE VIEW {} ({}) AS",
+        "{known}CREATE VIEW {} ({}) AS",
         quoted(&table.name),
         columns.join(", ")
     );
-    match Vec::from_iter(picked.iter().map(|it| quoted(it))).join(", ") {
+    match list(picked) {
         all if all.is_empty() => format!("{start} {query}"),
         picked => format!("{start} SELECT {picked} FROM ({query}\n)"),
     }

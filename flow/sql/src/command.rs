@@ -1,12 +1,14 @@
 //! The statements of a session that change its cluster.
 
+use std::collections::BTreeMap;
+
 use flow_model::{Field, Zone};
 use flow_plan::{Plan, Position, Table};
 
-use crate::ast::{Body, Name, Object, Query, Statement, TableDefinition};
+use crate::ast::{Body, ColumnDefinition, Name, Object, Query, Statement, TableDefinition};
 use crate::lines::Lines;
 use crate::parse::Parser;
-use crate::{Access, Outcome, Result, Session, fail, parse};
+use crate::{Access, Length, Outcome, Result, Session, fail, parse};
 
 /// A planned statement that changes the cluster.
 #[doc(hidden)]
@@ -41,8 +43,17 @@ pub enum TableKind {
 pub struct NewColumns {
     pub table: String,
     pub if_exists: bool,
-    /// Each column, and whether it has `IF NOT EXISTS`.
-    pub columns: Vec<(Field, bool)>,
+    pub columns: Vec<NewColumn>,
+}
+
+/// One action of `ALTER TABLE`.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct NewColumn {
+    pub field: Field,
+    /// The stored form of its [`Length`].
+    pub source_type: Option<String>,
+    pub if_missing: bool,
 }
 
 /// A query that the cluster stores under a name.
@@ -53,8 +64,8 @@ pub struct NewView {
     pub columns: Vec<String>,
     pub query: String,
     pub reads_tables: bool,
-    /// Whether it names a topic that can mean its records or the rows inside them.
-    pub is_ambiguous: bool,
+    /// The time zone of its literals.
+    pub zone: Zone,
     pub if_missing: bool,
     pub replaces: bool,
 }
@@ -77,6 +88,8 @@ pub struct NewTable {
     /// The `WATERMARK FOR` clause, as it is written.
     pub watermark: Option<String>,
     pub partitions: Option<i32>,
+    /// The stored form of each column's [`Length`].
+    pub source_types: BTreeMap<String, String>,
     pub if_missing: bool,
 }
 
@@ -97,6 +110,8 @@ pub struct DroppedTable {
     pub name: String,
     pub if_exists: bool,
     pub cascades: bool,
+    /// The plain views that are dropped with it even without `CASCADE`.
+    pub own_views: Vec<String>,
     pub kind: TableKind,
 }
 
@@ -105,6 +120,16 @@ fn has_connector(table: &TableDefinition) -> bool {
         .options
         .iter()
         .any(|(key, _)| key.starts_with("connector"))
+}
+
+fn source_types(table: &TableDefinition) -> BTreeMap<String, String> {
+    let limited = table.columns.iter().filter_map(|(name, column)| {
+        let ColumnDefinition::Stored { declared, .. } = column else {
+            return None;
+        };
+        Some((name.text.clone(), Length::source_type(declared)?))
+    });
+    limited.collect()
 }
 
 /// Parses those of the statements that name a connector.
@@ -149,7 +174,7 @@ impl Session<'_> {
             return self.modification(parser.lenient(), text).map(Some);
         } else if parser.is("ALTER TABLE") || parser.is("ALTER VIEW") {
             return self.alteration(parser.lenient());
-        } else if parser.is("CREATE VIEW") || parser.is("CREATE OR REPLACE VIEW") {
+        } else if parser.creates_view() {
             return self.new_view(parser, text);
         } else if !["CREATE", "DROP", "INSERT"]
             .iter()
@@ -206,6 +231,7 @@ impl Session<'_> {
                         "write the watermark in Flink's SQL, as in `ts` - INTERVAL '5' SECOND",
                     );
                 }
+                let source_types = source_types(&definition);
                 let (table, partitions) = planner.new_table(name, definition)?;
                 let watermark = clause.map(|range| {
                     Lines::new(text)
@@ -217,6 +243,7 @@ impl Session<'_> {
                     table,
                     watermark,
                     partitions,
+                    source_types,
                     if_missing,
                 }))
             }
@@ -237,6 +264,7 @@ impl Session<'_> {
                     name: name.text,
                     if_exists,
                     cascades,
+                    own_views: Vec::new(),
                     kind: match (is_permanent_table, is_view) {
                         (false, _) => TableKind::View,
                         (true, false) => TableKind::Table,
@@ -351,12 +379,11 @@ impl Session<'_> {
             && name.qualifiers.is_empty()
             && self.declared_table(&mut whole).is_none();
         Ok(is_stored.then(|| {
-            let tables = parser.table_names();
             Command::CreateView(NewView {
                 name: name.text,
                 columns: columns.into_iter().map(|it| it.text).collect(),
-                reads_tables: !tables.is_empty(),
-                is_ambiguous: tables.iter().any(|it| self.planner.has_two_meanings(it)),
+                reads_tables: !parser.table_names().is_empty(),
+                zone: self.planner.chosen_zone().unwrap_or(Zone::UTC),
                 query: Lines::new(text)
                     .rest(parser.position())
                     .trim_end()

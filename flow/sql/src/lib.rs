@@ -4,6 +4,7 @@ mod ast;
 mod catalog;
 mod command;
 mod flink_functions;
+mod length;
 mod lines;
 mod misspelling;
 mod parse;
@@ -22,17 +23,21 @@ pub use catalog::{
 };
 #[doc(hidden)]
 pub use command::{
-    Command, DroppedTable, NewColumns, NewJob, NewRows, NewTable, NewView, TableKind,
+    Command, DroppedTable, NewColumn, NewColumns, NewJob, NewRows, NewTable, NewView, TableKind,
 };
 pub use flink_functions::{Argument, BoundFunction, FlinkCall, FlinkFunction, FunctionType};
 pub use flow_expr::{BatchFunction, BatchResult};
 use flow_model::{Changelog, DataType, Field, Options, Value, Zone};
 use flow_plan::{Plan, Position, Table};
+#[doc(hidden)]
+pub use length::Length;
 use lines::Lines;
 #[doc(hidden)]
 pub use misspelling::suggest_option;
 #[doc(hidden)]
-pub use parse::cluster::{DefiningQuery, check_supported, defining_queries, stays_in_cluster};
+pub use parse::cluster::{
+    DefiningQuery, check_supported, created_view, defining_queries, has_name, stays_in_cluster,
+};
 pub use parse::excerpt::Excerpt;
 #[doc(hidden)]
 pub use planner::{check_column, value_of_text};

@@ -12,6 +12,7 @@ use crate::planner::Planner;
 use crate::{Access, Catalog, Connectors, Result, fail};
 
 /// Declared tables, views and settings. A statement that fails changes nothing.
+#[derive(Clone)]
 pub struct Session<'a> {
     pub(crate) planner: Planner<'a>,
     /// The statements that have changed it, each with whether it is a setting.
@@ -75,6 +76,23 @@ impl<'a> Session<'a> {
             .into_iter()
             .next()
             .is_none_or(|mut it| !self.plans(&mut it))
+    }
+
+    /// Whether a statement could be planned as a job.
+    #[doc(hidden)]
+    pub fn can_plan(&self, statement: &str) -> bool {
+        let mut planner = self.planner.clone();
+        planner.cluster.is_interactive = false;
+        parse::statements(statement)
+            .into_iter()
+            .flatten()
+            .all(|mut parser| {
+                let position = parser.position();
+                planner
+                    .parse(&mut parser)
+                    .and_then(|it| planner.execute(it, position))
+                    .is_ok()
+            })
     }
 
     /// Returns the name in `SHOW CREATE [MATERIALIZED] VIEW`, unless the session has declared it.
@@ -260,7 +278,11 @@ impl<'a> Session<'a> {
         let full_name = self.planner.full_name(&name);
         let text = match self.planner.is_declared(&name) {
             true => self.definitions.get(&full_name).cloned(),
-            false => self.planner.undeclared(&name, Access::Read)?,
+            // Only the last statement defines a view.
+            false => self
+                .planner
+                .undeclared(&name, Access::Read)?
+                .and_then(|it| crate::split(&it).ok()?.pop()),
         };
         match text {
             Some(text) => Ok(Outcome::Definition(text)),

@@ -101,7 +101,9 @@ fn key_as(source: &SourceType, expr: Expr, orders: bool) -> Result<Expr> {
         }),
         SourceType::Opaque | SourceType::Jsonb if orders => Err(source.refusal("ordering")),
         SourceType::Jsonb => call.fallible(T::String, |a, _| flow_model::jsonb::key(a[0].as_str())),
-        SourceType::Enum(_) | SourceType::Opaque | SourceType::Json => shown(expr),
+        SourceType::Time | SourceType::Enum(_) | SourceType::Opaque | SourceType::Json => {
+            shown(expr)
+        }
     }?;
     if !is_literal {
         return Ok(key);
@@ -172,7 +174,8 @@ fn fits(source: &SourceType, expr: &Expr) -> bool {
             expr.as_literal().is_some() || expr.data_type == T::Null
         }
         (
-            SourceType::Interval
+            SourceType::Time
+            | SourceType::Interval
             | SourceType::Enum(_)
             | SourceType::Opaque
             | SourceType::Json

@@ -154,12 +154,16 @@ impl Call {
         Self::function(name, Vec::new(), None)
     }
 
-    pub(super) fn is_cast_to_varchar(expr: &Expr) -> bool {
+    /// Returns the type to which an expression casts.
+    pub(super) fn target_of(expr: &Expr) -> Option<&Target> {
         let Expr::ScalarFunction(call) = expr else {
-            return false;
+            return None;
         };
-        let own = call.func.inner().downcast_ref::<Self>();
-        own.is_some_and(|it| it.target.as_ref().is_some_and(Target::is_varchar))
+        call.func.inner().downcast_ref::<Self>()?.target.as_ref()
+    }
+
+    pub(super) fn is_cast_to_varchar(expr: &Expr) -> bool {
+        Self::target_of(expr).is_some_and(Target::is_varchar)
     }
 
     fn overload(&self, types: &[DataType]) -> Result<&'static Overload> {

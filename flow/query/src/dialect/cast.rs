@@ -5,7 +5,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::scalar::ScalarValue;
 use serde_json::value::RawValue;
 
-use super::datetime::{DAY_MICROS, Interval};
+use super::datetime::{DAY_MICROS, Interval, wrapped};
 use super::datum::Datum;
 use super::input::{self, Moment};
 use super::numeric::{DIGITS_MAX, Numeric, Rounding};
@@ -287,6 +287,7 @@ impl Target {
                     .to_integer()?;
                 Datum::Timestamp(rounded as i64 + EPOCH_MICROS, None)
             }
+            (Datum::Timestamp(micros, _), Class::Time, _) => wrapped(*micros),
             (Datum::Time(micros), Class::Interval, _) => Interval::of(*micros).into(),
             (Datum::Other(_), ..) if matches!(self.data_type, DataType::List(_)) => {
                 self.list_of(&value.elements()?, zone)?
@@ -335,9 +336,7 @@ impl Target {
             Class::Date => {
                 Moment::parse(text).and_then(|it| Some(Datum::Date(it.date? / DAY_MICROS)))
             }
-            Class::Time => Moment::parse(text)
-                .and_then(|it| it.time.filter(|micros| *micros < DAY_MICROS))
-                .map(Datum::Time),
+            Class::Time => Moment::parse(text).and_then(|it| it.time).map(Datum::Time),
             Class::Timestamp if has_zone(&self.data_type) => Moment::parse(text)
                 .and_then(|it| Some(Datum::Timestamp(it.instant(zone)?, Some(zone)))),
             Class::Timestamp => {

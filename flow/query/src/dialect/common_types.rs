@@ -147,6 +147,31 @@ fn known_type(input: &LogicalPlan, at: usize) -> Option<DataType> {
     (!is_quoted && !own.is_null()).then(|| own.clone())
 }
 
+/// Casts the quoted literals that become instants in place, where a view [finds](super::instants) them.
+fn type_instants(input: &mut Arc<LogicalPlan>, targets: &[Option<DataType>]) -> Result<bool> {
+    let LogicalPlan::Projection(projection) = &**input else {
+        return Ok(false);
+    };
+    let mut exprs = projection.expr.clone();
+    for (expr, target) in exprs.iter_mut().zip(targets) {
+        if let Some(to) = target.as_ref().filter(|it| super::type_rules::has_zone(it))
+            && let literal = expr.clone().unalias()
+            && literal_text(&literal).is_some()
+        {
+            let (relation, name) = expr.qualified_name();
+            *expr = convert(literal, to.clone()).alias_qualified(relation, name);
+        }
+    }
+    let has_changed = exprs != projection.expr;
+    if has_changed {
+        *input = Arc::new(LogicalPlan::Projection(Projection::try_new(
+            exprs,
+            Arc::clone(&projection.input),
+        )?));
+    }
+    Ok(has_changed)
+}
+
 fn unify_inputs(inputs: Vec<&mut Arc<LogicalPlan>>) -> Result<bool> {
     let common = |at| {
         let types = Vec::from_iter(inputs.iter().filter_map(|it| known_type(it, at)));
@@ -156,6 +181,7 @@ fn unify_inputs(inputs: Vec<&mut Arc<LogicalPlan>>) -> Result<bool> {
 
     let mut has_changed = false;
     for input in inputs {
+        has_changed |= type_instants(input, &targets)?;
         let (schema, mut columns) = (Arc::clone(input.schema()), Vec::new());
         for (column, target) in schema.columns().into_iter().zip(&targets) {
             let expr = Expr::Column(column.clone());

@@ -57,11 +57,11 @@ pub(super) const OVERLOADS: &[Overload] = &[
     overload("-", &[Timestamp, Timestamp], AS_SPAN, |a| Ok(difference(a)?.into())),
     overload("+", &[Date, Time], AS_TIMESTAMP, |a| Interval::of(a[1].micros()?).add_to(&a[0])),
     overload("+", &[Time, Date], AS_TIMESTAMP, |a| Interval::of(a[0].micros()?).add_to(&a[1])),
-    overload("+", &[SPAN, Time], |_| TIME, |a| Ok(Datum::Time(a[1].micros()? + a[0].interval()?.micros))),
+    overload("+", &[SPAN, Time], |_| TIME, |a| Ok(wrapped(a[1].micros()? + a[0].interval()?.micros))),
     overload("-", &[Date, Time], AS_TIMESTAMP, |a| Interval::of(-a[1].micros()?).add_to(&a[0])),
-    overload("+", &[Time, SPAN], |_| TIME, |a| Ok(Datum::Time(a[0].micros()? + a[1].interval()?.micros))),
-    overload("-", &[Time, SPAN], |_| TIME, |a| Ok(Datum::Time(a[0].micros()? - a[1].interval()?.micros))),
-    overload("-", &[Time, Time], AS_SPAN, |a| Ok(difference(a)?.into())),
+    overload("+", &[Time, SPAN], |_| TIME, |a| Ok(wrapped(a[0].micros()? + a[1].interval()?.micros))),
+    overload("-", &[Time, SPAN], |_| TIME, |a| Ok(wrapped(a[0].micros()? - a[1].interval()?.micros))),
+    overload("-", &[Time, Time], AS_SPAN, |a| Ok(Interval::of(a[0].micros()? - a[1].micros()?).into())),
     overload("+", &[SPAN, SPAN], AS_SPAN, |a| Ok(a[0].interval()?.add(a[1].interval()?).into())),
     overload("-", &[SPAN, SPAN], AS_SPAN, |a| Ok(a[0].interval()?.add(a[1].interval()?.negate()).into())),
     overload("*", &[SPAN, Float], AS_SPAN, |a| a[0].interval()?.scale(a[1].float()?, 1.0)),
@@ -84,6 +84,11 @@ pub(super) const OVERLOADS: &[Overload] = &[
     overload("to_timestamp", &[Float], |_| timestamp(true), from_epoch),
     overload("to_char", &[Timestamp, Text], TEXT, |a| Ok(Some(to_char(&a[0], a[1].text()?)?).filter(|_| !matches!(a[1].text(), Ok(""))).map_or(Datum::Null, Datum::from))),
 ];
+
+/// Returns a computed time of day. Only one that is written so can be `24:00:00`.
+pub(super) fn wrapped(micros: i64) -> Datum {
+    Datum::Time(micros.rem_euclid(DAY_MICROS))
+}
 
 pub(super) fn civil(micros: i64) -> Result<NaiveDateTime> {
     let instant =

@@ -237,7 +237,7 @@ impl Datum {
                 )
             }
             DataType::Time64(_) => primitive::<arrow::Time64NanosecondType>(all, to, |it| {
-                Ok(Some(it.micros()?.rem_euclid(DAY_MICROS) * 1000))
+                Ok(Some(it.micros()? * 1000))
             }),
             DataType::Interval(_) => primitive::<arrow::IntervalMonthDayNanoType>(all, to, |it| {
                 let Interval {

@@ -114,6 +114,10 @@ impl Moment {
         Some(moment)
     }
 
+    pub(super) fn has_zone(&self) -> bool {
+        self.offset.is_some() || self.zone.is_some()
+    }
+
     pub(super) fn local(&self) -> Option<i64> {
         Some(self.date? + self.time.unwrap_or(0))
     }

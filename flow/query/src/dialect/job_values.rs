@@ -41,7 +41,7 @@ pub(crate) fn job_type(own: &Arrow) -> Result<T> {
         (Class::Json, _) => SourceType::Json.data_type(),
         (Class::Interval, _) => SourceType::Interval.data_type(),
         (Class::Date, _) => T::Date,
-        (Class::Time, _) => T::Time(3),
+        (Class::Time, _) => SourceType::Time.data_type(),
         (Class::Timestamp, _) if has_zone(own) => T::TimestampLtz(6),
         (Class::Timestamp, _) => T::Timestamp(6),
         (_, Arrow::Binary | Arrow::BinaryView) => T::Bytes,
@@ -147,7 +147,19 @@ pub(super) fn value(datum: &Datum, own: &Arrow, to: &T) -> Result<Value> {
             digits.ok_or_else(cause)?.into()
         }
         (_, T::Date) => datum.micros()?.div_euclid(DAY_MICROS).into(),
-        (_, T::Time(_)) => (datum.micros()?.rem_euclid(DAY_MICROS) / 1000).into(),
+        (_, T::Time(digits)) => {
+            let (micros, digits) = (datum.micros()?, u32::from(*digits).min(3));
+            if micros >= DAY_MICROS {
+                return Err(overflow());
+            } else if micros % 10_i64.pow(6 - digits) != 0 {
+                return Err(invalid(format!(
+                    "{to} holds {digits} places of a second, but the value is {}; apply date_trunc to the timestamp that it comes from",
+                    datum.to_text()?
+                )));
+            }
+            (micros / 1000).into()
+        }
+
         (_, T::Timestamp(_) | T::TimestampLtz(_)) => {
             let micros = datum.micros()?;
             Timestamp {

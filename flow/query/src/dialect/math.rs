@@ -62,6 +62,7 @@ pub(super) const OVERLOADS: &[Overload] = with_functions!(
         // PostgreSQL has these two only after a cast to `numeric`.
         overload("round", &[Float, Int], FLOAT, |a| round(a, HalfAway)),
         overload("trunc", &[Float, Int], FLOAT, |a| round(a, TowardZero)),
+        overload("trim_scale", &[Numeric], ANY_SCALE, |a| Ok(a[0].numeric()?.trimmed().into())),
         overload("gcd", &[Int, Int], INTEGER, |a| Ok(gcd(a[0].int()?, a[1].int()?).into())),
         overload("lcm", &[Int, Int], INTEGER, least_common_multiple),
         overload("gcd", &[Numeric, Numeric], NUMERIC, |a| numeric_gcd(a).map(Datum::from)),

@@ -282,9 +282,40 @@ fn aliased<'a>(items: &'a [SelectItem], name: &Ident) -> Option<&'a Expr> {
     })
 }
 
+/// As in `ORDER BY`, a number or a name in `DISTINCT ON` means a result.
+fn resolve_distinct(select: &mut Select) -> Result<()> {
+    let Some(Distinct::On(keys)) = &mut select.distinct else {
+        return Ok(());
+    };
+    keys.iter_mut()
+        .try_for_each(|it| resolve_result(it, &select.projection))
+}
+
+fn resolve_result(key: &mut Expr, items: &[SelectItem]) -> Result<()> {
+    if let Expr::Identifier(name) = key
+        && let Some(expr) = aliased(items, name)
+    {
+        *key = expr.clone();
+    } else if let Expr::Value(it) = key
+        && let Value::Number(digits, _) = &it.value
+    {
+        let mut exprs = items.iter().map_while(|item| match item {
+            SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. } => Some(expr),
+            _ => None,
+        });
+        let found = digits
+            .parse::<usize>()
+            .ok()
+            .and_then(|it| exprs.nth(it.checked_sub(1)?));
+        *key = found.cloned().ok_or_else(|| unsupported("with DISTINCT ON, a position that is behind * or outside the results, rather than a name,"))?;
+    }
+    Ok(())
+}
+
 /// Resolves the columns that joins share, and lets no result hide an input from `GROUP BY`.
 pub(super) fn resolve_select(select: &mut Select) -> Result<()> {
     resolve_shared(select)?;
+    resolve_distinct(select)?;
     if let GroupByExpr::Expressions(keys, _) = &mut select.group_by {
         for key in (keys.iter_mut()).filter(|it| !matches!(it, Expr::Identifier(_))) {
             replace_names(key, |name| {

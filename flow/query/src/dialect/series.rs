@@ -189,6 +189,16 @@ struct SeriesTable {
     arguments: Vec<Expr>,
 }
 
+/// Returns the bounds and the step of a node that is such a table.
+pub(super) fn arguments_of(plan: &LogicalPlan) -> Option<Vec<Expr>> {
+    let LogicalPlan::TableScan(scan) = plan else {
+        return None;
+    };
+    let table = datafusion::datasource::source_as_provider(&scan.source).ok()?;
+    let any: &dyn std::any::Any = &*table;
+    Some(any.downcast_ref::<SeriesTable>()?.arguments.clone())
+}
+
 impl TableProvider for SeriesTable {
     fn schema(&self) -> SchemaRef {
         Arc::clone(&self.schema)

@@ -1,4 +1,4 @@
-//! Gives the text of a captured `char(n)`, interval or JSON the type that the dialect has for it.
+//! Gives the text of a captured `char(n)`, time, interval or JSON the type that the dialect has for it.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::cast::Target;
 use super::datum::Datum;
 use super::planner::literal_text;
 use super::text_types::TextType;
-use super::type_rules::INTERVAL;
+use super::type_rules::{INTERVAL, TIME};
 use crate::{Result, Table};
 
 /// Returns the type of a column of text, or of arrays of text, that has this source type.
@@ -25,6 +25,7 @@ pub(super) fn data_type(plain: &DataType, source: Option<&SourceType>) -> DataTy
         (DataType::Utf8, Some(SourceType::Json)) => TextType::Json.data_type(),
         (DataType::Utf8, Some(SourceType::Jsonb)) => TextType::Jsonb.data_type(),
         (DataType::Utf8, Some(SourceType::Interval)) => INTERVAL,
+        (DataType::Utf8, Some(SourceType::Time)) => TIME,
         _ => plain.clone(),
     }
 }

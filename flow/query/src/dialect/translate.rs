@@ -18,6 +18,7 @@ use super::functions::check_name;
 use super::names::{can_repeat, check_single_use, resolve_order, resolve_select};
 use super::planner::{CAST, LIKE_OTHERS, UNIFY};
 use super::series::{self, SERIES};
+use super::type_rules::Class;
 use super::{input, intervals, unsupported, varchar};
 use crate::syntax::parts;
 use crate::system::PG_CATALOG;
@@ -203,6 +204,14 @@ fn is_number(expr: &Expr) -> bool {
         Expr::Value(it) => matches!(it.value, Value::Number(..)),
         Expr::UnaryOp { expr, .. } | Expr::Nested(expr) => is_number(expr),
         _ => false,
+    }
+}
+
+fn is_row(expr: &Expr) -> bool {
+    match expr {
+        Expr::Nested(inner) => is_row(inner),
+        Expr::Function(it) => it.name.to_string().eq_ignore_ascii_case("row"),
+        other => matches!(other, Expr::Tuple(_)),
     }
 }
 
@@ -434,6 +443,11 @@ fn translate_expr(expr: &mut Expr) -> Result<()> {
             data_type,
             format: None,
         } => match Target::parse(&data_type.to_string())? {
+            Some(to) if is_row(value) && Class::of(&to.data_type) == Class::Text => {
+                return Err(unsupported(
+                    "the text of a row, rather than concat_ws(',', …) of its members,",
+                ));
+            }
             Some(_) => cast(take(value), &data_type.to_string()),
             None => return Ok(()),
         },

@@ -161,7 +161,17 @@ impl CreatedTopic {
     /// Replaces the columns of its table.
     #[doc(hidden)]
     pub fn redefine(&mut self, table: &Table) {
+        let earlier = self.table.take().map(|it| it.source_types);
         self.define(table, self.watermark.clone());
+        self.add_source_types(earlier.unwrap_or_default());
+    }
+
+    /// Records the lengths of its table's columns.
+    #[doc(hidden)]
+    pub fn add_source_types(&mut self, types: BTreeMap<String, String>) {
+        if let Some(table) = &mut self.table {
+            table.source_types.extend(types);
+        }
     }
 
     /// Writes the record, and stores its definition with the topic.

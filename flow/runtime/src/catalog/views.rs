@@ -1,5 +1,7 @@
 //! The plain views of a cluster. Each has an empty topic, which reserves its name and has its ACLs.
 
+use std::collections::BTreeMap;
+
 use flow_model::Field;
 use flow_plan::{Column, Position, Table};
 use flow_state::names::tables_topic;
@@ -13,12 +15,15 @@ use crate::state::tables::PublishedTable;
 pub struct StoredView {
     /// Its columns when it was created, and its topic.
     pub table: PublishedTable,
-    /// The query as it was written.
+    /// The query as it was written, but with an offset in each literal instant.
     pub query: String,
     /// The names that a query with `*` has for those columns.
     pub picked: Vec<String>,
     /// The schema and the name of each table that the query reads.
     pub inputs: Vec<(String, String)>,
+    /// The columns that those tables had, by their names in lower case. The query sees no others.
+    #[serde(default)]
+    pub known: BTreeMap<String, Vec<String>>,
 }
 
 /// Returns the table that describes the columns of a view.

@@ -1,11 +1,11 @@
 //! Parses what only the statements about a cluster's tables have.
 
-use flow_model::{Field, Options};
+use flow_model::Options;
 
 use super::{Parser, statements};
 use crate::ast::{ColumnDefinition, Name, Object, Statement, TableDefinition};
 use crate::lines::Lines;
-use crate::{Result, fail};
+use crate::{Length, NewColumn, Result, fail};
 
 /// The `CREATE TABLE … AS` or `CREATE MATERIALIZED VIEW` of a script.
 #[doc(hidden)]
@@ -50,6 +50,24 @@ pub fn defining_queries(script: &str) -> Vec<DefiningQuery> {
     found.collect()
 }
 
+/// Returns the name in `CREATE [OR REPLACE] VIEW`.
+#[doc(hidden)]
+pub fn created_view(statement: &str) -> Option<String> {
+    let parser = statements(statement).ok()?.pop()?;
+    parser
+        .creates_view()
+        .then(|| parser.lenient().created_table())?
+}
+
+/// Whether a statement has this name anywhere.
+#[doc(hidden)]
+pub fn has_name(statement: &str, name: &str) -> bool {
+    statements(statement)
+        .iter()
+        .flatten()
+        .any(|parser| parser.has_name(|it| it == name))
+}
+
 /// Fails for a kind of statement that does not exist here.
 #[doc(hidden)]
 pub fn check_supported(text: &str) -> Result {
@@ -90,6 +108,19 @@ pub fn stays_in_cluster(text: &str) -> bool {
 }
 
 impl Parser {
+    pub(crate) fn creates_view(&self) -> bool {
+        self.is("CREATE VIEW") || self.is("CREATE OR REPLACE VIEW")
+    }
+
+    /// Parses `TABLE name (columns)`, with which a catalog tells what a view has known of a table.
+    pub(crate) fn known_columns(&mut self) -> Result<(String, Vec<String>)> {
+        self.expect("TABLE")?;
+        Ok((
+            self.table_name()?.text,
+            self.names()?.into_iter().map(|it| it.text).collect(),
+        ))
+    }
+
     pub(crate) fn names_materialized_view(&self) -> bool {
         self.is("_ MATERIALIZED") || self.is("_ OR REPLACE MATERIALIZED")
     }
@@ -121,8 +152,8 @@ impl Parser {
         Ok(None)
     }
 
-    /// Parses the actions of `ALTER TABLE`. Each column comes with whether it has `IF NOT EXISTS`.
-    pub(crate) fn added_columns(&mut self) -> Result<Vec<(Field, bool)>> {
+    /// Parses the actions of `ALTER TABLE`.
+    pub(crate) fn added_columns(&mut self) -> Result<Vec<NewColumn>> {
         let actions = self.list(|parser| {
             if !parser.eat("ADD") {
                 let Name { text, position, .. } = parser.name()?;
@@ -138,7 +169,7 @@ impl Parser {
         self.finish().map(|()| actions.concat())
     }
 
-    fn added_column(&mut self) -> Result<(Field, bool)> {
+    fn added_column(&mut self) -> Result<NewColumn> {
         let (if_missing, position) = (self.eat("IF NOT EXISTS"), self.position());
         let mut table = TableDefinition::default();
         self.table_element(&mut table)?;
@@ -151,9 +182,11 @@ impl Parser {
                     metadata: None,
                     ..
                 },
-            )) if declared.nullable && table.primary_key.is_empty() => {
-                Ok((declared.field(name.text), if_missing))
-            }
+            )) if declared.nullable && table.primary_key.is_empty() => Ok(NewColumn {
+                source_type: Length::source_type(&declared),
+                field: declared.field(name.text),
+                if_missing,
+            }),
             _ => fail(
                 position,
                 "ADD is not supported with NOT NULL, a key, a watermark, metadata or an expression; a new column is NULL in the rows that exist",

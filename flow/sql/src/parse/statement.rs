@@ -425,7 +425,10 @@ impl Parser {
             } else {
                 let mut declared = self.data_type()?;
                 if self.is_lenient && self.eat("[ ]") {
-                    declared = Declared::plain(DataType::array(declared.data_type));
+                    declared = Declared {
+                        members: vec![declared.clone()],
+                        ..Declared::plain(DataType::array(declared.data_type))
+                    };
                     declared.nullable = self.eat_any(&["NOT NULL", "NULL"]) != Some("NOT NULL");
                 }
                 let metadata = self.clause("METADATA", |parser| {

@@ -227,7 +227,12 @@ impl Planner<'_> {
         write: bool,
     ) -> Result<(Table, Vec<Declared>)> {
         let definition = self.definition(name)?;
-        let mut options: Options = definition.options.iter().chain(hints.iter()).collect();
+        // A declaration may be a copy of `SHOW CREATE TABLE`, and Flink's dialect has no source types.
+        let own = definition
+            .options
+            .iter()
+            .filter(|it| !it.0.starts_with(flow_model::SOURCE_TYPE));
+        let mut options: Options = own.chain(hints.iter()).collect();
         self.add_default_name(&mut options, &self.namespaces.path(name));
         if write {
             self.add_comments(&mut options, &definition);

@@ -1,8 +1,9 @@
 //! Plans comparisons with the current time. Each row is copied for the [periods](flow_expr::clock)
 //! in which they are constant, and an operator shows each copy during its period.
 
-use flow_expr::{Expr, clock};
-use flow_model::{DataType, SourceType};
+use flow_expr::Expr;
+use flow_expr::clock::{self, Course};
+use flow_model::{DataType, SourceType, Zone};
 use flow_plan::{Keyed, Node, Operator};
 
 use super::Planner;
@@ -14,7 +15,7 @@ const REFUSAL: &str = "a view can use the current time only in a comparison that
 
 /// Fails for a value that would change all the time.
 pub(super) fn check_settled(operand: &Operand) -> Result<(), &'static str> {
-    if operand.follows_clock {
+    if operand.course.is_some() {
         Err(REFUSAL)
     } else {
         Ok(())
@@ -49,14 +50,58 @@ impl Planner<'_> {
         }
     }
 
-    /// Checks an operation whose argument follows the clock, and marks it if it is a comparison.
+    pub(super) fn course_of_now(&self) -> Course {
+        match self.plan.settings.zone {
+            Zone::Fixed(_) => Course::Steady,
+            Zone::Region(_) => Course::Calendar,
+        }
+    }
+
+    /// Returns how the result of an operation follows the clock, if one of its arguments does.
+    pub(super) fn course(&self, name: &str, args: &[Operand]) -> Option<Course> {
+        let course = args.iter().filter_map(|it| it.course).max()?;
+        let may_have_months = |it: &Operand| {
+            let test = || {
+                self.computed(
+                    "extract(year FROM {0}) = 0 AND extract(month FROM {0}) = 0",
+                    std::slice::from_ref(it),
+                )
+            };
+            let data_type = &it.expr.data_type;
+            (matches!(data_type, DataType::IntervalMonths | DataType::String)
+                || *data_type == SourceType::Interval.data_type())
+                && !test().is_ok_and(|it| it.as_literal().is_some_and(flow_model::Value::is_true))
+        };
+        let steps_back =
+            name == "TIMEZONE" || (["+", "-"].contains(&name) && args.iter().any(may_have_months));
+        Some(if steps_back { Course::Calendar } else { course })
+    }
+
+    /// Returns a number that follows the clock in a type that it fits at all times, since it is
+    /// computed for distant ones too.
+    fn widened(&self, name: &str, expr: &Expr, args: &[Operand]) -> Result<Option<Expr>, String> {
+        let to = match expr.data_type {
+            DataType::TinyInt | DataType::SmallInt | DataType::Int => "bigint".to_owned(),
+            DataType::Decimal(..30, scale) if name == "CAST" => format!("numeric(38, {scale})"),
+            _ => return Ok(None),
+        };
+        let value = if name == "CAST" {
+            args[0].clone()
+        } else {
+            expr.clone().into()
+        };
+        self.computed(&format!("CAST({{0}} AS {to})"), &[value])
+            .map(Some)
+    }
+
+    /// Checks an operation whose argument follows the clock, and returns what replaces it.
     pub(super) fn with_clock(
         &self,
-        name: &str,
+        (name, course): (&str, Course),
         term: &Term,
         expr: &Expr,
         args: &[Operand],
-    ) -> Result<Option<Expr>, String> {
+    ) -> Result<Option<Operand>, String> {
         let mut timed = args
             .iter()
             .enumerate()
@@ -74,11 +119,15 @@ impl Planner<'_> {
             }
             _ if COMPARISONS.contains(&name) => vec![expr.clone()],
             _ if is_monotonic(name, term, (at, &only.expr.data_type), &expr.data_type) => {
-                return Ok(None);
+                let mut wide = self.widened(name, expr, args)?.map(Operand::from);
+                if let Some(wide) = &mut wide {
+                    wide.course = Some(course);
+                }
+                return Ok(wide);
             }
             _ => return Err(REFUSAL.to_owned()),
         };
-        clock::timed(expr.clone(), tests).map(Some)
+        Ok(Some(clock::timed(expr.clone(), tests, course)?.into()))
     }
 
     /// Adds a filter or a projection if it reads the clock.

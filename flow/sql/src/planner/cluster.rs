@@ -66,8 +66,11 @@ pub(crate) struct Cluster {
     prefers_typed: bool,
     /// See [`Catalog::has_exact_rules`].
     has_exact_rules: bool,
-    /// The current statement with its names in lower case.
-    folded: Option<Arc<Statement>>,
+    /// The tokens of the current statement, if it may be planned again with its names in lower case.
+    tokens: Option<Arc<Parser>>,
+    /// The columns that each table had when the stored view that is being planned was created.
+    pub(super) known_columns: std::collections::BTreeMap<String, Vec<String>>,
+    pub(super) mixed_scales: super::scales::MixedScales,
     /// The sinks of the statements that were [exact](Self::is_exact).
     pub(super) exact_sinks: Vec<usize>,
     /// The columns of the latest result that have a source type.
@@ -134,16 +137,21 @@ impl Planner<'_> {
         statement: Statement,
         position: Position,
     ) -> Result {
-        let second = self.cluster.folded.take().map(|it| (self.clone(), it));
+        let second = self.cluster.tokens.take().map(|it| (self.clone(), it));
         let planned = self.execute_as_written(statement, position);
-        let (Err(_), Some((mut planner, folded))) = (&planned, second) else {
-            return planned;
-        };
-        match planner.execute_as_written(Arc::unwrap_or_clone(folded), position) {
-            Ok(()) => *self = planner,
-            Err(_) => return planned,
+        if let (Err(_), Some((mut planner, tokens))) = (&planned, second)
+            && let mut folded = tokens.folded()
+            && let Ok(statement) = folded.statement()
+            && folded
+                .tables
+                .iter()
+                .all(|it| planner.rules_of(&it.0) <= planner.cluster.rules)
+            && planner.execute_as_written(statement, position).is_ok()
+        {
+            *self = planner;
+            return Ok(());
         }
-        Ok(())
+        planned
     }
 
     /// A statement that does not fit the columns of its topics' records is planned for the rows inside
@@ -184,17 +192,6 @@ impl Planner<'_> {
         }
     }
 
-    /// Whether each statement decides if this name means a topic's records or the rows inside them.
-    pub(crate) fn has_two_meanings(&self, name: &Name) -> bool {
-        let find = |schema| {
-            let catalog = self.cluster.catalog.as_ref()?;
-            catalog.table(schema, &name.text, Access::Read).ok()?
-        };
-        name.qualifiers.is_empty()
-            && find(None).is_some_and(|it| it.contains(crate::ROW_PER_RECORD))
-            && find(Some(TYPED_SCHEMA)).is_some()
-    }
-
     /// Fails if a stored view would read the rows inside a topic's records, because this statement
     /// does, although a query of that view reads the records.
     pub(super) fn check_view_keeps_meaning(&self, name: &Name, text: &str) -> Result {
@@ -229,7 +226,7 @@ impl Planner<'_> {
     /// Parses a statement, and sets the rules for it.
     pub(crate) fn parse(&mut self, parser: &mut Parser) -> Result<Statement> {
         (self.cluster.rules, self.cluster.is_finite) = (Rules::Flink, false);
-        self.cluster.folded = None;
+        self.cluster.tokens = None;
         if self.cluster.catalog.is_none() {
             return parser.statement();
         }
@@ -279,13 +276,7 @@ impl Planner<'_> {
             true => Rules::Stream,
             false => rules,
         };
-        let mut folded = parser.folded();
-        let second = folded.statement().ok().filter(|_| self.cluster.is_exact());
-        let is_of_cluster = folded
-            .tables
-            .iter()
-            .all(|it| self.rules_of(&it.0) <= self.cluster.rules);
-        self.cluster.folded = second.filter(|_| is_of_cluster).map(Arc::new);
+        self.cluster.tokens = self.cluster.is_exact().then(|| Arc::new(parser.lenient()));
         if self.chosen_zone().is_none() {
             (self.default_zone, self.plan.settings.zone) = (Zone::UTC, Zone::UTC);
         }
@@ -471,6 +462,9 @@ pub(super) fn definition_of(text: &str, position: Position) -> Result<Box<TableD
             Some(column) => {
                 let known = SourceType::parse(value).map(|it| (column.to_owned(), it));
                 definition.source_types.extend(known);
+                definition
+                    .lengths
+                    .extend(crate::Length::parse(value).map(|it| (column.to_owned(), it)));
             }
             None => definition.options.set(key, value),
         }

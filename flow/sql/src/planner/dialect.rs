@@ -3,13 +3,15 @@
 //! The dialect compiles each call from its [text](super::spelling). The engine's own operators come
 //! first where they agree, because they are faster and the planner finds keys and limits in them.
 
+use flow_expr::clock::Course;
 use flow_expr::dialect::Compiled;
 use flow_expr::{Expr, source_types};
-use flow_model::dialect::FunctionKind;
+use flow_model::dialect::{FunctionKind, LOST_SCALE};
 use flow_model::{DataType, SourceType, Zone};
 
 use super::bind::Scope;
 use super::flink_functions::Usage;
+use super::scales::{self, has_variable_scale};
 use super::{Planner, spelling};
 use crate::ast::{Term, TermKind, VERBATIM};
 use crate::parse::is_only_in_streams;
@@ -33,24 +35,22 @@ pub(super) struct Operand {
     /// Whether its type in a job may have lost digits or the scale of each value, or it is a row,
     /// which is compared member by member.
     is_lossy: bool,
-    /// Whether it rises or falls with the current time.
-    pub(super) follows_clock: bool,
+    /// Whether not even the dialect can tell the scale of each value.
+    has_lost_scale: bool,
+    /// How it follows the current time, if it does.
+    pub(super) course: Option<Course>,
 }
 
 impl From<Expr> for Operand {
     fn from(expr: Expr) -> Self {
         Self {
+            has_lost_scale: has_variable_scale(&expr.data_type),
             expr,
             form: None,
             is_lossy: false,
-            follows_clock: false,
+            course: None,
         }
     }
-}
-
-/// Whether a type stands for numbers that each have their own scale in a query.
-fn has_variable_scale(data_type: &DataType) -> bool {
-    matches!(data_type, DataType::Decimal(38, 18..))
 }
 
 /// Returns a source type that the dialect takes for text.
@@ -169,16 +169,22 @@ impl Planner<'_> {
         };
         let Some((name, args, template)) = spelling::operation(term).filter(|_| is_plain) else {
             let expr = self.resolve_without_dialect(scope, term)?;
+            // The default of these functions becomes a result.
+            if ["LAG", "LEAD"].contains(&term.function()) && term.args.len() == 3 {
+                self.cluster.mixed_scales.terms.push(term.position);
+            }
             let text =
                 spelling::literal(&expr).filter(|_| matches!(term.kind, TermKind::Literal(_)));
             return Ok(Operand {
+                has_lost_scale: text.is_none()
+                    && (has_variable_scale(&expr.data_type) || self.mixes_scales(term, &expr)),
                 form: text.map(|it| (it, Vec::new())),
                 ..expr.into()
             });
         };
         if let Some(now) = self.current_time(term).at(term.position)? {
             return Ok(Operand {
-                follows_clock: true,
+                course: Some(self.course_of_now()),
                 ..now.into()
             });
         } else if returns_rows(term) {
@@ -191,13 +197,19 @@ impl Planner<'_> {
         let (expr, is_writable) = self
             .operation(scope, term, (name, &template), &args)
             .at(term.position)?;
-        let follows_clock = args.iter().any(|it| it.follows_clock);
-        if follows_clock
+        let course = self.course(name, &args);
+        if let Some(course) = course
             && let Some(timed) = self
-                .with_clock(name, term, &expr, &args)
+                .with_clock((name, course), term, &expr, &args)
                 .at(term.position)?
         {
-            return Ok(timed.into());
+            return Ok(timed);
+        }
+        if CHOOSING.contains(&name)
+            && name != "NULLIF"
+            && scales::differ(args.iter().map(|it| &it.expr))
+        {
+            self.cluster.mixed_scales.terms.push(term.position);
         }
 
         let chooses_scale =
@@ -214,11 +226,16 @@ impl Planner<'_> {
         let is_writable = is_writable
             && !scope.keys.contains(&expr)
             && args.iter().all(|it| hidden_type(&it.expr).is_none());
+        let inherits_loss = !scales::sets_scale(term) && args.iter().any(|it| it.has_lost_scale);
+        let is_stored_lossy =
+            !is_writable && (has_variable_scale(&expr.data_type) || self.mixes_scales(term, &expr));
         Ok(Operand {
+            has_lost_scale: scales::element(&expr.data_type).scale() > 0
+                && (inherits_loss || is_stored_lossy),
             expr,
             form: is_writable.then_some((template, args)),
             is_lossy,
-            follows_clock,
+            course,
         })
     }
 
@@ -237,6 +254,7 @@ impl Planner<'_> {
                 DataType::Date => Some("date"),
                 DataType::Timestamp(..=6) => Some("timestamp"),
                 DataType::TimestampLtz(..=6) => Some("timestamptz"),
+                other if *other == SourceType::Time.data_type() => Some("time"),
                 other => {
                     (SourceType::of(other) == Some(SourceType::Interval)).then_some("interval")
                 }
@@ -247,6 +265,23 @@ impl Planner<'_> {
             {
                 arg.expr =
                     self.computed(&format!("CAST({{0}} AS {to})"), std::slice::from_ref(arg))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Beside a computed or captured time, gives a quoted literal or a `TIME` that type and its spelling.
+    pub(super) fn align_times(&self, exprs: &mut [Expr]) -> Result<(), String> {
+        if self.cluster.dialect().is_some()
+            && exprs
+                .iter()
+                .any(|it| SourceType::of(&it.data_type) == Some(SourceType::Time))
+        {
+            for expr in exprs
+                .iter_mut()
+                .filter(|it| matches!(it.data_type, DataType::String | DataType::Time(_)))
+            {
+                *expr = self.computed("CAST({0} AS time)", &[expr.clone().into()])?;
             }
         }
         Ok(())
@@ -271,6 +306,7 @@ impl Planner<'_> {
                     && exprs[0].data_type.is_numeric()
                     && !has_variable_scale(&to.data_type)
             }
+            TermKind::Literal(it) if matches!(it.data_type, DataType::Time(4..)) => false,
             _ => term
                 .constant(&DataType::IntervalMillis)
                 .or(term.constant(&DataType::IntervalMonths))
@@ -283,8 +319,15 @@ impl Planner<'_> {
                 .args
                 .iter()
                 .any(|it| it.function() == "ROW" && name != "ROW" && !CHOOSING.contains(&name));
-        let prefers_own =
-            is_opaque || !self.cluster.is_timeless_job() || (is_own_operator && !is_lossy);
+        // Only the engine's own functions keep the time attributes that windows need.
+        let keeps_time = !self.cluster.is_timeless_job()
+            && (exprs.is_empty()
+                || exprs.iter().any(|it| it.data_type.is_timestamp())
+                || !matches!(term.kind, TermKind::Call(_)));
+        let prefers_own = is_opaque
+            || keeps_time
+            || !self.cluster.keeps_decimals()
+            || (is_own_operator && !is_lossy);
 
         let own = self.apply_own(scope, term, exprs);
         if prefers_own && own.is_ok() {
@@ -315,13 +358,13 @@ impl Planner<'_> {
             expr.data_type = source.tagged(&expr.data_type);
         }
 
-        let varies = |it: &Expr| has_variable_scale(&it.data_type);
-        if expr.data_type == DataType::String
-            && name != "TO_CHAR"
-            && args.iter().any(|it| varies(&it.expr))
-            && expr.children().iter().any(varies)
-        {
-            return Err("a view has lost the scale of this number, so its text would differ from the query's; use round(…, digits) first".to_owned());
+        let is_text = *scales::element(&SourceType::untagged(&expr.data_type)) == DataType::String
+            && !matches!(
+                SourceType::within(&expr.data_type),
+                Some(SourceType::Interval | SourceType::Time)
+            );
+        if is_text && name != "ARROW_TYPEOF" && args.iter().any(|it| it.has_lost_scale) {
+            return Err(LOST_SCALE.to_owned());
         } else if (name == VERBATIM || name == "CAST") && expr.children().is_empty() {
             expr.eval(
                 &[],

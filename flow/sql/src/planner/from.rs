@@ -214,10 +214,18 @@ error
                     format!("{} names for {} columns", names.len(), columns.len()),
                 );
             }
-            (names, columns, ..) => columns
-                .iter_mut()
-                .zip(names)
-                .for_each(|(column, name)| column.name.clone_from(&name.text)),
+            (names, columns, ..) => {
+                for (column, name) in columns.iter_mut().zip(names) {
+                    self.cluster.mixed_scales.rename(&column.name, &name.text);
+                    column.name.clone_from(&name.text);
+                }
+            }
+        }
+        if let TableRef::Unnest(term, _) = &item.table
+            && let Some(first) = columns.first()
+            && self.mixes_scales(term, &first.expr)
+        {
+            self.cluster.mixed_scales.names.push(first.name.clone());
         }
         if let Some(table) = item.name() {
             columns
@@ -303,7 +311,10 @@ error
 
     fn table(&mut self, table: &TableRef, versioned: bool) -> Result<usize> {
         match table {
-            TableRef::Named(name, hints) => self.scan(name, hints, versioned),
+            TableRef::Named(name, hints) => {
+                let rows = self.scan(name, hints, versioned)?;
+                Ok(self.without_later_columns(name, rows))
+            }
             TableRef::Query(query) | TableRef::Lateral(query) => self.query(query),
             TableRef::Recognize(clause) => {
                 let input = self.table(&clause.input, false)?;

@@ -29,6 +29,7 @@ mod pattern;
 mod record_columns;
 mod result_table;
 mod rewrite;
+mod scales;
 mod scan;
 mod select;
 mod set_operations;
@@ -129,6 +130,14 @@ impl<'a> Planner<'a> {
 
     fn execute_once(&mut self, statement: Statement, position: Position) -> Result {
         self.with.clear();
+        // A declared view keeps its plan for the statements that read it.
+        if !self
+            .catalog
+            .values()
+            .any(|it| matches!(it, catalog::Entry::View(_)))
+        {
+            self.cluster.mixed_scales = Default::default();
+        }
         self.creates_table = matches!(statement, Statement::Create { .. });
         self.names_columns = self.cluster.rules != Rules::Flink;
         self.cluster.retracts_errors = self.retracts_errors(&statement);

@@ -3,13 +3,25 @@
 
 use flow_expr::{Context, Expr, ExprKind, standard};
 use flow_model::time::{parse_short_time, parse_short_timestamp};
-use flow_model::{DataType, Options, Value, Zone};
+use flow_model::{DataType, Options, Timestamp, Value, Zone};
 
 use super::Planner;
 use super::bind::Scope;
 use super::cluster::Rules;
 use crate::ast::{Name, Term, TermKind};
 use crate::{Access, At, KEY_COLUMN, Result, fail};
+
+/// Rounds to these places of a second. PostgreSQL rounds a half away from the year 2000.
+fn rounded(time: Timestamp, digits: u8) -> Timestamp {
+    const YEAR_2000_MS: i64 = 946_684_800_000;
+    let step = 10_u32.pow(9 - u32::from(digits));
+    let nanos = time.nanos + (step - u32::from(time.millis < YEAR_2000_MS)) / 2;
+    Timestamp {
+        millis: time.millis + i64::from(nanos / 1_000_000),
+        nanos: nanos % 1_000_000,
+    }
+    .truncate(digits)
+}
 
 /// Parses ISO 8601 and PostgreSQL's form. A type without a time zone ignores an offset.
 fn timestamp(text: &str, to: &DataType, session: Zone) -> Option<Value> {
@@ -25,8 +37,8 @@ fn timestamp(text: &str, to: &DataType, session: Zone) -> Option<Value> {
         Zone::parse(zone.trim())?
     };
     match to {
-        DataType::TimestampLtz(digits) => Some(zone.to_instant(local).truncate(*digits).into()),
-        DataType::Timestamp(digits) => Some(local.truncate(*digits).into()),
+        DataType::TimestampLtz(digits) => Some(rounded(zone.to_instant(local), *digits).into()),
+        DataType::Timestamp(digits) => Some(rounded(local, *digits).into()),
         _ => None,
     }
 }
@@ -63,13 +75,30 @@ fn convert(value: Expr, to: &DataType, zone: Zone) -> Result<Expr, String> {
         } else if to.is_timestamp() {
             return literal(timestamp(text, to, zone));
         } else if let DataType::Time(digits) = to {
-            return literal(
-                parse_short_time(text.trim()).map(|it| it.truncate(*digits).millis.into()),
-            );
+            let (time, digits) = (parse_short_time(text.trim()), (*digits).min(3));
+            if time.is_some_and(|it| it.truncate(digits) != it) {
+                return Err(format!(
+                    "{to} holds {digits} places of a second, so it cannot hold '{text:.100}'; TIME(3) holds three, and TEXT all"
+                ));
+            }
+            return literal(time.map(|it| it.millis.into()));
         } else if let (DataType::Bytes, Some(digits)) = (to, text.strip_prefix("\\x")) {
             return literal(bytes(digits));
         }
     }
+    let value = match (value.as_literal(), &value.data_type, to) {
+        (
+            Some(Value::Timestamp(time)),
+            from,
+            DataType::Timestamp(digits) | DataType::TimestampLtz(digits),
+        ) => Expr::literal(rounded(*time, *digits).into(), from.clone()),
+        (Some(Value::Int(millis)), DataType::Time(_), DataType::Time(digits))
+            if Timestamp::from_millis(*millis).truncate(*digits).millis != *millis =>
+        {
+            return Err(format!("{to} cannot hold {value}; TIME(3) can"));
+        }
+        _ => value,
+    };
     match standard::cast(value.clone(), to, None)? {
         Some(converted) => Ok(converted),
         None if is_text => flow_expr::cast(value, to, None, false),
@@ -158,6 +187,7 @@ impl Planner<'_> {
             }));
         }
 
+        let lengths = self.definition(&name)?.lengths;
         let mut types = Vec::new();
         for (index, Name { text, position, .. }) in listed.iter().enumerate() {
             if listed[..index].iter().any(|earlier| earlier.text == *text) {
@@ -181,7 +211,14 @@ impl Planner<'_> {
                 );
             }
             let cells = row.iter().zip(&types).map(|(term, to)| self.cell(term, to));
-            let cells: Vec<Expr> = cells.collect::<Result<_>>()?;
+            let mut cells: Vec<Expr> = cells.collect::<Result<_>>()?;
+            for ((cell, column), term) in cells.iter_mut().zip(&listed).zip(row) {
+                if let Some(length) = lengths.get(&column.text) {
+                    *cell = length
+                        .enforced(cell.clone(), &column.text)
+                        .at(term.position)?;
+                }
+            }
             let is_null = |column: &str| {
                 let at = listed.iter().position(|it| it.text == column);
                 at.is_none_or(|at| cells[at].as_literal().is_some_and(Value::is_null))
@@ -224,6 +261,13 @@ impl Planner<'_> {
     fn unconverted(&mut self, term: &Term, to: &DataType) -> Result<Expr> {
         Ok(match (&term.kind, term.function(), to) {
             // Drivers write their parameters as casts of text.
+            (TermKind::Cast(declared, false), _, DataType::Time(_))
+                if matches!(declared.data_type, DataType::Time(_))
+                    && matches!(term.args[0].kind, TermKind::Literal(_))
+                    && term.args[0].args.is_empty() =>
+            {
+                self.unconverted(&term.args[0], to)?
+            }
             (TermKind::Cast(declared, false), ..) if declared.length.is_none() => {
                 let value = self.unconverted(&term.args[0], &declared.data_type)?;
                 convert(value, &declared.data_type, self.plan.settings.zone)

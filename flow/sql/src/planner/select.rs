@@ -20,7 +20,10 @@ pub(super) const UNBOUNDED_SORT: &str =
     "in a stream, ORDER BY needs a LIMIT or must start with an ascending time attribute";
 
 /// Gives each column the common type of all rows.
-fn unify_columns(mut rows: Vec<Vec<Expr>>, is_exact: bool) -> Result<Vec<Vec<Expr>>, String> {
+fn unify_columns(
+    mut rows: Vec<Vec<Expr>>,
+    planner: &Planner<'_>,
+) -> Result<Vec<Vec<Expr>>, String> {
     if rows.iter().any(|row| row.len() != rows[0].len()) {
         return Err(
             "the parts of UNION, INTERSECT, EXCEPT or VALUES differ in their number of columns"
@@ -29,7 +32,8 @@ fn unify_columns(mut rows: Vec<Vec<Expr>>, is_exact: bool) -> Result<Vec<Vec<Exp
     }
     for index in 0..rows[0].len() {
         let mut column = Vec::from_iter(rows.iter().map(|row| row[index].clone()));
-        if is_exact {
+        if planner.cluster.is_exact() {
+            planner.align_times(&mut column)?;
             source_types::unify(column.iter_mut().collect())?;
             numeric::keep_fractions(&mut column)?;
         }
@@ -253,10 +257,16 @@ impl Planner<'_> {
             }
             Body::Nested(query) => self.query(query)?,
             Body::Values(rows) => {
-                let rows = rows
+                let rows: Vec<_> = rows
                     .iter()
                     .map(|row| self.bind_all(&mut Scope::default(), row))
                     .collect::<Result<_>>()?;
+                let mixed = (0..rows[0].len())
+                    .filter(|at| super::scales::differ(rows.iter().filter_map(|it| it.get(*at))));
+                self.cluster
+                    .mixed_scales
+                    .names
+                    .extend(mixed.map(|at| format!("column{}", at + 1)));
                 let node = self.values(rows).at(position)?;
                 let names = (1..).map(|it| format!("column{it}"));
                 match self.cluster.is_exact() {
@@ -329,7 +339,7 @@ impl Planner<'_> {
     }
 
     pub(super) fn values(&mut self, rows: Vec<Vec<Expr>>) -> Result<usize, String> {
-        let rows = unify_columns(rows, self.cluster.is_exact())?
+        let rows = unify_columns(rows, self)?
             .into_iter()
             .map(|row| flow_expr::call("ROW", row))
             .collect::<Result<_, _>>()?;
@@ -339,6 +349,7 @@ impl Planner<'_> {
     }
 
     pub(super) fn union(&mut self, inputs: &[usize]) -> Result<usize, String> {
+        self.note_scales_of_union(inputs);
         let rows = unify_columns(
             inputs
                 .iter()
@@ -349,7 +360,7 @@ impl Planner<'_> {
                         .collect()
                 })
                 .collect(),
-            self.cluster.is_exact(),
+            self,
         )?;
         let names: Vec<_> = self
             .identity(inputs[0])
@@ -428,7 +439,7 @@ impl Planner<'_> {
         self.restrict(&mut scope, select.having.as_ref())?;
         // Windows are computed before the rows are multiplied.
         scope.may_multiply = !select.items.iter().any(|it| has_window(&it.0));
-        let mut items = Vec::new();
+        let (mut items, mut mixed) = (Vec::new(), Vec::new());
         for (term, alias) in &select.items {
             let name = match (alias, &term.kind) {
                 (None, TermKind::Star) => {
@@ -441,8 +452,11 @@ impl Planner<'_> {
                 (None, _) if self.names_columns => column_name(term, items.len()),
                 (None, _) => format!("EXPR${}", items.len()),
             };
-            items.push((name, self.bind(&mut scope, term)?));
+            let expr = self.bind(&mut scope, term)?;
+            mixed.extend(self.mixes_scales(term, &expr).then(|| name.clone()));
+            items.push((name, expr));
         }
+        self.cluster.mixed_scales.names.append(&mut mixed);
         scope.may_multiply = false;
         let mut taken = std::collections::BTreeSet::new();
         for (name, _) in &mut items {

@@ -102,6 +102,7 @@ impl Planner<'_> {
 
     /// Binds a call that the statement implies, such as the comparison of `USING` or `IN`.
     pub(super) fn implied(&self, name: &str, mut args: Vec<Expr>) -> Result<Expr, String> {
+        self.align_times(&mut args)?;
         if self.cluster.is_exact() && name == "COALESCE" {
             numeric::keep_fractions(&mut args)?;
         }
@@ -159,6 +160,9 @@ impl Planner<'_> {
         args: &mut [Expr],
     ) -> Result<Option<DataType>, String> {
         use Reducer as R;
+        if matches!(reducer, R::Lag | R::Lead) {
+            self.align_times(args)?;
+        }
         match (reducer, &mut *args) {
             _ if self.cluster.rules == Rules::Flink => {}
             (R::Sum, [value]) if value.data_type == DataType::BigInt => {

@@ -20,13 +20,19 @@ impl Planner<'_> {
             take(&mut self.catalog),
             take(&mut self.with),
             take(&mut self.namespaces),
+            take(&mut self.cluster.known_columns),
         );
         self.cluster.view_depth += 1;
         let planned = self
             .check_view_keeps_meaning(name, &text)
             .and_then(|()| self.plan_view(name, &text));
         self.cluster.view_depth -= 1;
-        (self.catalog, self.with, self.namespaces) = names;
+        (
+            self.catalog,
+            self.with,
+            self.namespaces,
+            self.cluster.known_columns,
+        ) = names;
         Some(planned.or_else(|error| {
             fail(
                 name.position,
@@ -36,7 +42,12 @@ impl Planner<'_> {
     }
 
     pub(super) fn plan_view(&mut self, name: &Name, text: &str) -> Result<usize> {
-        let mut parser = parse::statements(text)?.pop().unwrap_or_default();
+        let mut parsers = parse::statements(text)?;
+        let mut parser = parsers.pop().unwrap_or_default();
+        self.cluster.known_columns = parsers
+            .iter_mut()
+            .map(parse::Parser::known_columns)
+            .collect::<Result<_>>()?;
         if self.cluster.view_depth > DEPTH_MAX {
             return fail(
                 name.position,
@@ -54,6 +65,21 @@ impl Planner<'_> {
                     .or(Err(error)),
                 false => Err(error),
             })
+    }
+
+    /// Hides the columns that a table has gained since the view that reads it was created.
+    pub(super) fn without_later_columns(&mut self, table: &Name, rows: usize) -> usize {
+        let known = self.cluster.known_columns.get(&table.text.to_lowercase());
+        let Some(known) = known.filter(|_| self.lookup(table).is_err()) else {
+            return rows;
+        };
+        let mut items = self.identity(rows);
+        items.retain(|it| known.contains(&it.0));
+        if items.len() == self.width(rows) {
+            rows
+        } else {
+            self.project(rows, items)
+        }
     }
 
     fn rows_of_declaration(&mut self, name: &Name, mut parser: parse::Parser) -> Result<usize> {

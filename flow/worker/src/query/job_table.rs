@@ -303,6 +303,10 @@ impl Table for JobTable {
         Some(self.extended.get_or_init(extend).clone()?)
     }
 
+    fn has_sql_types(&self) -> bool {
+        true
+    }
+
     fn source_type(&self, column: usize) -> Option<SourceType> {
         SourceType::parse(self.source_types.get(&self.fields[column].name)?)
     }

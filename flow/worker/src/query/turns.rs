@@ -1,6 +1,7 @@
 //! What keeps the concurrent statements of one process apart.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
 
 use flow_runtime::catalog::lock;
@@ -14,12 +15,15 @@ const STREAMS_MAX: usize = 8;
 pub(super) struct Turns {
     tables: Mutex<BTreeMap<String, Arc<RwLock<()>>>>,
     streams: Arc<Semaphore>,
+    /// Makes its transactional ids differ from those of other processes.
+    random: RandomState,
 }
 
 impl Default for Turns {
     fn default() -> Self {
         Self {
             tables: Mutex::default(),
+            random: RandomState::new(),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         }
     }
@@ -31,6 +35,11 @@ impl Turns {
         let mut tables = lock(&self.tables);
         tables.retain(|_, it| Arc::strong_count(it) > 1);
         Arc::clone(tables.entry(name.to_owned()).or_default())
+    }
+
+    /// Returns the id of the transactions that are made under a table's lock.
+    pub(super) fn transactional_id(&self, table: &str) -> String {
+        flow_state::names::client_id(&format!("update.{:016x}", self.random.hash_one(table)))
     }
 
     pub(super) fn of_stream(&self) -> Result<OwnedSemaphorePermit> {

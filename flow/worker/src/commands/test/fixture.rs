@@ -159,8 +159,11 @@ impl Fixture {
         if let Some((line, _)) = rows.last().filter(|it| it.1.is_empty()) {
             return Err((*line, "a quote is not closed".to_owned()));
         }
-        // A title above the header has one field.
-        let header = rows.iter().position(|it| filled(it) > 1 && !is_remark(it));
+        // A title above the header has one field, at its start. pandas has no name for its index there.
+        let is_indexed = |row: &(usize, Vec<Option<String>>)| matches!(row.1[..], [None, Some(_)]);
+        let header = rows
+            .iter()
+            .position(|it| (filled(it) > 1 || is_indexed(it)) && !is_remark(it));
         let header =
             header.filter(|at| rows[*at..].iter().all(|it| it.1.len() > 1) || rows[0].1.len() > 1);
         let start = header
@@ -193,7 +196,23 @@ impl Fixture {
             .iter()
             .rposition(|it| !it.is_empty())
             .map_or(0, |at| at + 1);
+        let mut next_line = line + 1;
         for (line, fields) in rows {
+            // PostgreSQL writes NULL so, and people leave such lines between rows.
+            if header.len() == 1 && line > next_line {
+                return Err((
+                    next_line,
+                    "an empty line in a single column is ambiguous; write NULL, or delete it"
+                        .to_owned(),
+                ));
+            }
+            next_line = line
+                + 1
+                + fields
+                    .iter()
+                    .flatten()
+                    .map(|it| it.matches('\n').count())
+                    .sum::<usize>();
             if fields.len() < width || fields[width..].iter().any(Option::is_some) {
                 return Err((
                     line,
@@ -292,10 +311,27 @@ mod tests {
     }
 
     #[test]
+    fn a_single_column_has_all_its_rows() {
+        for text in [
+            ",n\n0,1\n1,\n2,3\n",
+            "n\n1\n\"\"\n3\n",
+            "n\n1\nNULL\n3\n\n",
+            "\"\",\"n\"\n\"1\",1\n\"2\",\n\"3\",3",
+        ] {
+            assert_eq!(
+                read(text).unwrap(),
+                r#"[{"n":1},{"n":null},{"n":3}]"#,
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
     fn a_damaged_file_is_refused_with_its_line() {
         for (text, start) in [
             ("a,n\n\nx,1,2\n", "f:3: the row has 3"),
             ("a,n\nx,1\n\"y,2\nz,3\n", "f:3: a quote"),
+            ("n\n1\n\n3\n", "f:3: an empty line"),
             ("a,a\n", "f:1: the header"),
             ("{}\n\n7", "f:3: expected an object"),
             ("{}\n{a}", "f:2: invalid JSON"),

@@ -3,7 +3,7 @@
 use flow_kafka::table::{TableFormat, registry};
 use flow_plan::Column;
 use flow_runtime::catalog::created::CreatedTopic;
-use flow_sql::NewColumns;
+use flow_sql::{NewColumn, NewColumns};
 use flow_state::Result;
 use thalweg_model::acl::Operation;
 
@@ -39,7 +39,12 @@ impl Change {
             .ok_or_else(unknown)?;
         let mut table = record.table.as_ref().ok_or_else(unknown)?.to_table(name)?;
 
-        for (field, if_missing) in new.columns {
+        for NewColumn {
+            field,
+            source_type,
+            if_missing,
+        } in new.columns
+        {
             if table
                 .columns
                 .iter()
@@ -51,6 +56,12 @@ impl Change {
                 )?;
             } else {
                 flow_sql::check_column(&table, &field)?;
+                record.add_source_types(
+                    source_type
+                        .into_iter()
+                        .map(|it| (field.name.clone(), it))
+                        .collect(),
+                );
                 table.columns.push(Column::new(field, None));
             }
         }

@@ -55,6 +55,7 @@ impl Change {
         };
 
         created.define(table, new.watermark);
+        created.add_source_types(new.source_types);
         let stored = created.store(client).await;
         let defined = stored.and_then(|()| tokio::task::block_in_place(|| format.register()));
         self.keep_if(defined, &created).await.map(|()| TAG)

@@ -102,15 +102,22 @@ impl Change {
         }
 
         // Nothing is deleted unless all of it may be.
-        let views = if dropped.cascades {
-            deployed.views_of(topic, cluster)
-        } else if let Some(view) = deployed.plain_views_of(name).next() {
-            return Err(
-                format!("view `{view}` reads `{name}`; drop it first, as CASCADE does").into(),
-            );
-        } else {
-            Vec::new()
-        };
+        let mut views = deployed.views_of(topic, cluster);
+        if !dropped.cascades {
+            views.retain(|it| it.0.is_none());
+            let mut direct = deployed.plain_views_of(name).peekable();
+            if direct.peek().is_none() {
+                views.clear();
+            } else if let Some(view) = direct
+                .chain(views.iter().map(|it| &it.1))
+                .find(|it| !dropped.own_views.contains(it))
+            {
+                return Err(format!(
+                    "view `{view}` reads `{name}`; drop it first, as CASCADE does"
+                )
+                .into());
+            }
+        }
         for (job, topic) in &views {
             let needs = Needs::of("DropTable", job.as_ref().unwrap_or(topic))
                 .topic(&[Operation::Delete], topic);

@@ -3,6 +3,7 @@
 
 mod alter;
 mod confine;
+mod conflicts;
 mod create;
 mod deploy;
 mod drop;
@@ -120,7 +121,7 @@ impl Change {
                 let planned = self
                     .shared
                     .engine
-                    .plan_view(&new.query, &new.columns)
+                    .plan_view(&new.query, &new.columns, new.zone)
                     .await?;
                 self.create_view(&new, planned).await
             }

@@ -1,17 +1,19 @@
 //! `UPDATE` and `DELETE`. A query finds the rows, and they are written once all of them are known.
 
 use std::collections::HashSet;
-use std::sync::Arc;
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
 
 use flow_connector_api::table::{Context, Sink};
 use flow_kafka::table::{self as kafka, KafkaConnector, registry};
 use flow_model::{Kind, Row, Value, Zone, codec};
 use flow_plan::{Column, Table};
 use flow_query::{Error, Modification};
-use flow_state::Result;
+use flow_sql::Length;
 use flow_state::epoch::Epoch;
+use flow_state::{Result, clock};
 use futures::TryStreamExt;
-use thalweg_client::Producer;
+use thalweg_client::{Batch, TopicPartition};
 use thalweg_model::acl::Operation;
 use tokio::task::block_in_place;
 
@@ -19,6 +21,10 @@ use super::{Change, Failure, Needs};
 
 /// The memory for the records and keys of one statement.
 const BYTES_MAX: usize = 64 << 20;
+
+/// How long a statement starts over while others write its rows.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+const PAUSE_MS_MAX: u64 = 200;
 
 /// Fails unless an update has kept the key of its row, and the columns that must have values.
 fn check_row(table: &Table, row: &[Value], old_key: &[Value]) -> Result<(), Error> {
@@ -47,21 +53,52 @@ fn check_row(table: &Table, row: &[Value], old_key: &[Value]) -> Result<(), Erro
     }
 }
 
+fn verb_of(statement: &Modification) -> (&'static str, Kind) {
+    if statement.deletes() {
+        ("DELETE", Kind::Delete)
+    } else {
+        ("UPDATE", Kind::Insert)
+    }
+}
+
 impl Change {
     pub(super) async fn modify(&self, sql: &str, zone: Zone) -> Result<String, Failure> {
-        let (statement, engine) = (Modification::parse(sql)?, &self.shared.engine);
-        let (verb, kind) = if statement.deletes() {
-            ("DELETE", Kind::Delete)
-        } else {
-            ("UPDATE", Kind::Insert)
-        };
-        let (schema, name) = statement.target(engine).await?;
+        let statement = Modification::parse(sql)?;
+        let (schema, name) = statement.target(&self.shared.engine).await?;
         self.require(Needs::of("Modify", &name).topic(&[Operation::Read, Operation::Write], &name))
             .await?;
         let lock = self.shared.cached.turns.of_table(&name);
         let _turn = lock.write().await;
-        let table = self.keyed_table(verb, &schema, &name).await?;
-        self.await_earlier_writes(&name).await?;
+        let (mut producer, started) = (self.producer_for(&name).await?, clock::now());
+        while started.elapsed() < RETRY_TIMEOUT {
+            let seen = self.await_earlier_writes(&name).await?;
+            let (count, batches) = self.new_records(&statement, (&schema, &name), zone).await?;
+            // The client may have canceled the statement while its query ran.
+            if self.messages.is_closed() {
+                return Err(flow_state::Error::Stopped.into());
+            } else if count == 0
+                || self
+                    .commit_unless_overtaken(&mut producer, batches, &seen)
+                    .await?
+            {
+                self.await_own_writes(&name).await;
+                return Ok(format!("{} {count}", verb_of(&statement).0));
+            }
+            let pause_ms = RandomState::new().hash_one(&name) % PAUSE_MS_MAX;
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        }
+        Err(Error::conflict(format!("others keep writing these rows of `{name}`, so nothing was changed; try again, or change fewer rows")).into())
+    }
+
+    /// Returns the number of rows that a statement changes, and their records.
+    async fn new_records(
+        &self,
+        statement: &Modification,
+        (schema, name): (&str, &str),
+        zone: Zone,
+    ) -> Result<(usize, Vec<(TopicPartition, Batch)>), Failure> {
+        let ((verb, kind), engine) = (verb_of(statement), &self.shared.engine);
+        let (table, lengths) = self.keyed_table(verb, schema, name).await?;
         // The query must know each column that the new records will have.
         self.shared.cached.expire();
 
@@ -78,6 +115,11 @@ impl Change {
                 let old_key = values.split_off(fields.len());
                 if kind.adds() {
                     check_row(&table, &values, &old_key)?;
+                    for (at, length) in &lengths {
+                        values[*at] = length
+                            .fit(&values[*at], &fields[*at].name)
+                            .map_err(Error::invalid)?;
+                    }
                 }
                 // A join can find a row several times.
                 let old_key = codec::to_bytes(&old_key);
@@ -93,13 +135,21 @@ impl Change {
                 return Err(Error::invalid(format!("{verb} would write more than {limit} MB, and has changed nothing; run it for ranges of the key")).into());
             }
         }
-        self.send(sink).await?;
-        self.await_own_writes(&name).await;
-        Ok(format!("{verb} {}", keys.len()))
+        let mut epoch = Epoch::default();
+        sink.flush(&mut epoch)?;
+        Ok((
+            keys.len(),
+            epoch.batches.into_iter().flat_map(|it| it.1).collect(),
+        ))
     }
 
-    /// Returns the stored columns of a table whose rows can be replaced.
-    async fn keyed_table(&self, verb: &str, schema: &str, name: &str) -> Result<Table> {
+    /// Returns the stored columns of a table whose rows can be replaced, and the lengths among them.
+    async fn keyed_table(
+        &self,
+        verb: &str,
+        schema: &str,
+        name: &str,
+    ) -> Result<(Table, Vec<(usize, Length)>)> {
         let entry = self
             .own_table(verb, name)
             .await?
@@ -120,7 +170,15 @@ impl Change {
                 .count();
         }
         table.columns.retain(|it| it.metadata.is_none());
-        Ok(table)
+        let length =
+            |column: &Column| Length::parse(entry.published.source_types.get(&column.name)?);
+        let lengths = table
+            .columns
+            .iter()
+            .enumerate()
+            .filter_map(|(at, it)| Some((at, length(it)?)))
+            .collect();
+        Ok((table, lengths))
     }
 
     fn open_sink(&self, table: &Table) -> Result<impl Sink> {
@@ -142,19 +200,5 @@ impl Change {
             zone: Zone::UTC,
         };
         block_in_place(|| KafkaConnector::sink(&table, &context))
-    }
-
-    /// Writes the records, unless the client has canceled the statement while its query ran.
-    async fn send(&self, mut sink: impl Sink) -> Result<()> {
-        if self.messages.is_closed() {
-            return Err(flow_state::Error::Stopped);
-        }
-        let mut epoch = Epoch::default();
-        sink.flush(&mut epoch)?;
-        for (_, batches) in epoch.batches {
-            let client = Arc::clone(self.shared.catalog.client().await?);
-            Producer::idempotent(client).await?.send(batches).await?;
-        }
-        Ok(())
     }
 }

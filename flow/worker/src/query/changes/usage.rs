@@ -1,6 +1,6 @@
 //! Which deployed jobs and plain views compute, read and write a table.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use flow_connect::tables::location_of;
 use flow_kafka::table as kafka;
@@ -14,8 +14,26 @@ use flow_state::{Error, Result};
 
 use crate::fleet::registry::{Deployment, FOREGROUND_SUFFIX, Registry, Report};
 
-/// The deployments and the plain views of a cluster, by name.
-pub(super) struct Deployed(Vec<(String, Deployment)>, Vec<(String, StoredView)>);
+/// The deployments and the plain views of a cluster.
+pub(super) struct Deployed {
+    jobs: Vec<Entry>,
+    views: Vec<(String, StoredView)>,
+}
+
+/// A deployment, which is planned at most once.
+struct Entry {
+    name: String,
+    deployment: Deployment,
+    job: OnceLock<Option<Job>>,
+}
+
+impl Entry {
+    fn job(&self) -> Option<&Job> {
+        self.job
+            .get_or_init(|| self.deployment.script.plan_again(&self.name).ok())
+            .as_ref()
+    }
+}
 
 /// Whether a job was planned with the plain view of this name.
 fn reads_view(job: &Job, name: &str) -> bool {
@@ -49,8 +67,17 @@ impl Owner {
 impl Deployed {
     pub(super) async fn read(registry: &Registry) -> Result<Self> {
         let jobs = registry.read(jobs_topic()).await?;
-        let entry = |name: &String| Some((name.clone(), jobs.get(name).ok()??));
-        Ok(Self(jobs.keys().filter_map(entry).collect(), Vec::new()))
+        let entry = |name: &String| {
+            Some(Entry {
+                name: name.clone(),
+                deployment: jobs.get(name).ok()??,
+                job: OnceLock::new(),
+            })
+        };
+        Ok(Self {
+            jobs: jobs.keys().filter_map(entry).collect(),
+            views: Vec::new(),
+        })
     }
 
     /// As [`Self::read`], which leaves out the plain views.
@@ -59,13 +86,16 @@ impl Deployed {
         let views = tables
             .into_iter()
             .filter_map(|it| Some((it.name, it.view?.ok()?)));
-        Ok(Self(Self::read(registry).await?.0, views.collect()))
+        Ok(Self {
+            views: views.collect(),
+            ..Self::read(registry).await?
+        })
     }
 
     /// Returns the plain views that name a table.
     pub(super) fn plain_views_of<'a>(&'a self, table: &'a str) -> impl Iterator<Item = &'a String> {
         let readers = self
-            .1
+            .views
             .iter()
             .filter(move |(_, view)| view.inputs.iter().any(|it| it.1 == table));
         readers.map(|it| &it.0)
@@ -73,34 +103,33 @@ impl Deployed {
 
     pub(super) fn reader_of_view(&self, name: &str) -> Option<String> {
         let mut jobs = self.mentioning(name).into_iter();
-        jobs.find(|it| reads_view(it, name)).map(|it| it.name)
+        jobs.find(|it| reads_view(it, name))
+            .map(|it| it.name.clone())
     }
 
     fn reads(&self, job: &Job, topic: &str, cluster: &ClusterConfig) -> bool {
         job.input_topics(cluster).contains(topic)
-            || (self.1.iter().any(|it| it.0 == topic) && reads_view(job, topic))
+            || (self.views.iter().any(|it| it.0 == topic) && reads_view(job, topic))
     }
 
     pub(super) fn has(&self, job: &str) -> bool {
-        self.0.iter().any(|(name, _)| name == job)
+        self.jobs.iter().any(|it| it.name == job)
     }
 
     /// Returns what a job leaves in other systems when it is deleted.
     pub(super) fn leftover(&self, job: &str) -> Option<String> {
-        self.0
+        self.jobs
             .iter()
-            .find(|(name, _)| name == job)?
-            .1
+            .find(|it| it.name == job)?
+            .deployment
             .script
             .leftover(job)
     }
 
     /// Plans the jobs that may use a table or topic of this name.
-    fn mentioning(&self, word: &str) -> Vec<Job> {
-        let candidates = self.0.iter().filter(|it| it.1.mentions(word));
-        candidates
-            .filter_map(|(name, it)| it.script.plan_again(name).ok())
-            .collect()
+    fn mentioning(&self, word: &str) -> Vec<&Job> {
+        let candidates = self.jobs.iter().filter(|it| it.deployment.mentions(word));
+        candidates.filter_map(Entry::job).collect()
     }
 
     pub(super) fn owner(&self, table: &str) -> Option<Owner> {
@@ -112,7 +141,7 @@ impl Deployed {
             Some(Owner {
                 table: own.clone(),
                 plan: Arc::clone(&job.plan),
-                job: job.name,
+                job: job.name.clone(),
             })
         })
     }
@@ -145,7 +174,7 @@ impl Deployed {
         }
         for job in self.mentioning(topic) {
             if job.is_view()
-                && self.reads(&job, topic, cluster)
+                && self.reads(job, topic, cluster)
                 && kafka::lacks_servers(&job.plan.sinks[0].table.options)
                 && let Some(own) = job.plan.sinks[0].table.options.get("topic")
                 && !seen.iter().any(|it| it == own)
@@ -165,7 +194,7 @@ impl Deployed {
         topic: &str,
         dropped: &[&str],
     ) -> Result<()> {
-        let uses_topic = |job: &Job| {
+        let uses_topic = |job: &&Job| {
             let sources = job.plan.sources.iter().map(|it| &it.table);
             let mut tables = sources.chain(job.plan.sinks.iter().map(|it| &it.table));
             !dropped.contains(&&*job.name)
@@ -185,13 +214,13 @@ impl Deployed {
         let active = reports
             .keys()
             .filter(|key| matches!(reports.get::<Report>(key), Ok(Some(it)) if it.is_active()));
-        let unclear = self
-            .0
-            .iter()
-            .filter(|(name, it)| it.previous.is_some() || it.script.plan_again(name).is_err());
+        let unclear = self.jobs.iter().filter(|it| {
+            it.deployment.previous.is_some()
+                || (it.deployment.mentions(topic) && it.job().is_none())
+        });
         let names = active
             .filter_map(|key| key.strip_suffix(FOREGROUND_SUFFIX))
-            .chain(unclear.map(|it| it.0.as_str()));
+            .chain(unclear.map(|it| it.name.as_str()));
         let location = location_of(
             &[("connector", "kafka"), ("topic", topic)]
                 .into_iter()

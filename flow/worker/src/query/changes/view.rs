@@ -39,6 +39,7 @@ impl Change {
             query: planned.view.query,
             picked: planned.view.picked,
             inputs: planned.inputs,
+            known: planned.view.known,
         };
         let topic = NewTopic {
             name,

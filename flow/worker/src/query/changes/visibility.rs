@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use flow_state::Result;
-use thalweg_client::OffsetAt;
+use thalweg_client::{OffsetAt, Offsets, TopicPartition};
 use tokio::time::{sleep, timeout};
 
 use super::Change;
@@ -15,7 +15,8 @@ const POLL_PAUSE: Duration = Duration::from_millis(5);
 
 impl Change {
     /// Precedes a statement that writes what it has read, which would otherwise undo those records.
-    pub(super) async fn await_earlier_writes(&self, topic: &str) -> Result<()> {
+    /// Returns the offsets before which its query will see all records.
+    pub(super) async fn await_earlier_writes(&self, topic: &str) -> Result<Offsets> {
         match timeout(EARLIER_WRITES_TIMEOUT, self.await_stable(topic)).await {
             Ok(result) => result,
             Err(_) => Err(format!("an open transaction or a slow broker hides the latest rows of `{topic}`, so nothing was changed; try again later").into()),
@@ -27,10 +28,10 @@ impl Change {
         let _ = timeout(OWN_WRITES_TIMEOUT, self.await_stable(topic)).await;
     }
 
-    async fn await_stable(&self, topic: &str) -> Result<()> {
+    async fn await_stable(&self, topic: &str) -> Result<Offsets> {
         let client = self.shared.catalog.client().await?;
         let Some(found) = client.find_topic(topic).await? else {
-            return Ok(());
+            return Ok(Offsets::new());
         };
         let partitions = Vec::from_iter(found.partitions.iter().map(|it| it.index));
         let ends = client
@@ -41,7 +42,10 @@ impl Change {
                 .list_offsets(topic, &partitions, OffsetAt::LastStable)
                 .await?;
             if ends.iter().all(|(at, end)| stable.get(at) >= Some(end)) {
-                return Ok(());
+                return Ok(ends
+                    .into_iter()
+                    .filter_map(|(at, end)| Some((TopicPartition::new(topic, at), end?)))
+                    .collect());
             }
             sleep(POLL_PAUSE).await;
         }

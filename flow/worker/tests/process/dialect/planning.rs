@@ -197,6 +197,61 @@ fn a_damaged_statement_is_planned_or_refused() {
     }
 }
 
+/// `FLOW_SEEDS` is the number of mutations of each statement.
+#[test]
+fn a_damaged_change_or_stored_type_is_parsed_or_refused() {
+    let others = [
+        "varchar(12)",
+        "enum('a','it''s')",
+        r#"{"a": [1.50e2, "\u00e9", null], "a": {}}"#,
+    ];
+    let texts = include_str!("../statements/entrances.sql")
+        .lines()
+        .chain(others);
+    let mut rng = fastrand::Rng::with_seed(1);
+    let session = flow_sql::Session::new(Zone::UTC, &Cluster).with_catalog(Arc::new(Cluster));
+    for text in texts.filter(|it| !it.is_empty() && !it.starts_with("--")) {
+        let pieces = Vec::from_iter(text.split_inclusive(|it: char| !it.is_alphanumeric()));
+        for _ in 0..std::env::var("FLOW_SEEDS").map_or(20, |it| it.parse().unwrap()) {
+            let mut mutated = pieces.clone();
+            for _ in 0..rng.usize(1..3) {
+                let choices = ["", "é", "\n", pieces[rng.usize(..pieces.len())]];
+                mutated[rng.usize(..pieces.len())] = choices[rng.usize(..choices.len())];
+            }
+            let text = mutated.concat();
+            let errors = [
+                session
+                    .clone()
+                    .command(&text, &[])
+                    .err()
+                    .map(|it| it.message),
+                flow_query::Modification::parse(&text)
+                    .err()
+                    .map(|it| it.to_string()),
+                flow_model::jsonb::key(&text).err(),
+            ];
+            assert!(errors.iter().flatten().all(|it| !it.is_empty()), "{text}");
+            assert!(
+                flow_sql::defining_queries(&text)
+                    .iter()
+                    .all(|it| text.contains(&it.query))
+            );
+            if let Some(known) = flow_model::SourceType::parse(&text) {
+                assert_eq!(
+                    flow_model::SourceType::parse(&known.to_string()),
+                    Some(known)
+                );
+            }
+            let _ = (
+                flow_sql::Length::parse(&text),
+                flow_sql::created_view(&text),
+                flow_sql::stays_in_cluster(&text),
+                session.shown_view(&text),
+            );
+        }
+    }
+}
+
 #[derive(Default)]
 struct Memory(Mutex<BTreeMap<Vec<u8>, Vec<u8>>>);
 
@@ -235,9 +290,103 @@ fn commit(plan: &Arc<Plan>, store: &Arc<Memory>, rows: Vec<Row>, now: i64) -> Ve
 }
 
 #[test]
+fn a_row_crosses_a_bound_again_when_the_calendar_steps_back() {
+    let millis = |text| {
+        flow_model::time::parse_short_timestamp(text)
+            .unwrap()
+            .millis
+    };
+    for (zone, condition, made, start, hours, crossings) in [
+        (
+            "UTC",
+            "@ > now() - interval '1 month'",
+            "2025-02-28 12:10:00",
+            "2025-03-28 00:00:00",
+            100,
+            7,
+        ),
+        (
+            "UTC",
+            "now() + interval '1 year' >= @",
+            "2025-02-28 12:10:00",
+            "2024-02-28 00:00:00",
+            50,
+            3,
+        ),
+        (
+            "Europe/Paris",
+            "@ > now() - interval '1 month'",
+            "2025-02-28 01:40:00",
+            "2025-03-27 20:00:00",
+            100,
+            7,
+        ),
+        (
+            "Europe/Paris",
+            "@ > now() - interval '1 day'",
+            "2025-10-25 00:20:00",
+            "2025-10-25 22:00:00",
+            6,
+            3,
+        ),
+        (
+            "UTC",
+            "@::timestamp < now() AT TIME ZONE 'Europe/Paris'",
+            "2025-10-26 02:20:00",
+            "2025-10-25 22:00:00",
+            6,
+            3,
+        ),
+    ] {
+        let query = format!(
+            "SET 'table.local-time-zone' = '{zone}'; SELECT x FROM t WHERE {}",
+            condition.replace('@', "made")
+        );
+        let (plan, store) = (Arc::new(plan(&query).unwrap()), Arc::default());
+        let (sql, made) = (
+            condition.replace('@', "c0").replace("now()", "c1"),
+            Value::millis(millis(made)),
+        );
+        let types = [DataType::TimestampLtz(6), DataType::TimestampLtz(6)];
+        let (_, holds) = Postgres
+            .compile(&sql, &types, Zone::parse(zone).unwrap())
+            .unwrap();
+        let mut rows = vec![Row::insert(vec![
+            1_i64.into(),
+            made.clone(),
+            Value::Null,
+            Value::Null,
+            Value::Null,
+        ])];
+        let (mut is_shown, mut results) = (false, Vec::new());
+        for now in (0..hours * 4).map(|it| millis(start) + it * HOUR_MS / 4) {
+            for change in commit(&plan, &store, std::mem::take(&mut rows), now) {
+                is_shown = change.kind.adds();
+            }
+            let expected = holds(&[&[made.clone(), Value::millis(now)]]).unwrap();
+            assert_eq!(is_shown, expected.is_true(), "{query} at {now}");
+            results.push(is_shown);
+        }
+        results.dedup();
+        assert_eq!(results.len() - 1, crossings, "{query}");
+    }
+}
+
+#[test]
 fn rows_enter_and_leave_a_view_as_time_passes_and_leave_no_state() {
     type Holds = fn(i64, i64) -> bool;
-    let conditions: [(&str, Holds); 6] = [
+    let conditions: [(&str, Holds); 9] = [
+        (
+            "(extract(epoch FROM now() - made) * 1000)::int < 3600000",
+            |made, now| now - made < HOUR_MS,
+        ),
+        (
+            "extract(epoch FROM now() - made)::numeric(9, 3) < 3600",
+            |made, now| now - made < HOUR_MS,
+        ),
+        ("(current_date - made::date) * 86400000 < 1", |made, now| {
+            now / DAY_MS <= made / DAY_MS
+        }),
         (
             "extract(epoch FROM made) - 2000000000 > extract(epoch FROM now())::int",
             |_, _| false,

@@ -8,7 +8,8 @@ use thalweg_client::Producer;
 
 use super::{Cluster, PAYMENTS, REVENUE};
 use crate::broker::{batches, record};
-use crate::connectors::postgres::Connection;
+use crate::connectors::postgres::{Connection, Postgres};
+use crate::serving::{psql, url};
 
 #[test]
 fn an_update_keeps_the_values_that_it_does_not_set() {
@@ -195,9 +196,141 @@ fn a_job_does_not_take_the_events_of_a_plain_view_for_rows() {
     for query in [sum, "SELECT n, v FROM counted, t"] {
         create(query).fails_with(r#"write typed."t" in the view"#);
     }
+    // The script that declares a view still chooses, as in release 0.5.0.
+    let script = format!("CREATE VIEW whole AS SELECT * FROM t; CREATE TABLE own AS {sum}");
+    cluster.shell(&script).succeeds();
+    cluster.becomes("SELECT * FROM own", "5\n");
     cluster
         .psql(r#"CREATE OR REPLACE VIEW whole AS SELECT * FROM typed."t""#)
         .succeeds();
     create(sum).succeeds();
     cluster.becomes("SELECT * FROM m", "5\n");
+}
+
+#[test]
+fn the_updates_of_three_processes_all_count() {
+    let cluster = Cluster::start("num.partitions=2");
+    cluster.psql("CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (1, 0), (2, 0), (3, 0), (4, 0)").succeeds();
+    let [other, third] = [(); 2].map(|()| cluster.flow("serve --postgres-writes on"));
+    let updates = "UPDATE t SET n = n + 1 WHERE id > 1;".repeat(4);
+    let clients = [
+        psql(&url(&other, "postgresql"), &updates),
+        cluster.psql(&updates),
+        psql(&url(&third, "postgresql"), &updates),
+    ];
+    for client in clients {
+        assert_eq!(client.succeeds(), "UPDATE 3\n".repeat(4));
+    }
+    cluster.becomes("SELECT n FROM t ORDER BY id", "0\n12\n12\n12\n");
+}
+
+#[test]
+fn tables_and_plain_views_have_the_values_of_postgresql_or_refuse() {
+    let (cluster, server) = (Cluster::start(""), Postgres::start("SELECT 1"));
+    let (ours, theirs) = (
+        Connection::open(&cluster.postgres),
+        server.connect("postgres"),
+    );
+    let views = "SELECT * FROM unmatched UNION ALL SELECT * FROM joined UNION ALL SELECT * FROM kinds UNION ALL SELECT * FROM late";
+    let script = format!("CREATE TABLE a (id INT PRIMARY KEY, k INT, s VARCHAR(3), n NUMERIC, z TIMESTAMPTZ(3), t TIME(3))
+        CREATE TABLE b (r INT)
+        INSERT INTO a VALUES (1, 1, 'é     ', 1.5, '2025-01-01 20:00:00.9996+00', '10:00:00.25'::time), (2, 2, 'b', 20, '2025-01-01 10:00+00', NULL)
+        INSERT INTO b VALUES (1)
+        CREATE VIEW unmatched AS SELECT id FROM a WHERE NOT EXISTS (SELECT 1 FROM b WHERE r = k)
+        CREATE VIEW joined AS SELECT k + 10 AS id FROM a JOIN b ON r = id
+        CREATE VIEW kinds AS SELECT count(*) + 20 AS id FROM (SELECT DISTINCT * FROM b) d
+        SET TIME ZONE 'Asia/Tokyo'
+        CREATE VIEW late AS SELECT id + 30 AS id FROM a WHERE z > '2025-01-02' AND z::date <= DATE '2025-01-02' AND z - interval '1 second' IN (SELECT z FROM a UNION SELECT '2025-01-02 05:00') AND z IN (SELECT g FROM generate_series(TIMESTAMPTZ '2025-01-02 05:00:01', '2025-01-03', '1 day') g)
+        SET TIME ZONE 'UTC'
+        ALTER TABLE b ADD k INT
+        ALTER TABLE a ADD tags VARCHAR(2)[]
+        INSERT INTO b VALUES (1, 1)
+        {views} ORDER BY 1
+        CREATE MATERIALIZED VIEW m AS {views}
+        SELECT * FROM m ORDER BY 1
+        UPDATE a SET s = 'long'::varchar(3), t = date_trunc('milliseconds', z + interval '0.0015 seconds')::time WHERE id = 2
+        SELECT s, z, t, trim_scale(n)::text, round(n / 3, 2) || '' FROM a ORDER BY id
+        SELECT string_agg(s, ',' ORDER BY n) FROM a");
+    for sql in script.lines() {
+        assert_eq!(ours.sql(sql), theirs.sql(sql), "{sql}");
+    }
+    for (sql, cause) in [
+        (
+            "INSERT INTO a (id, s) VALUES (3, 'a'), (4, 'lo' || 'ng')",
+            "too long",
+        ),
+        ("UPDATE a SET s = 'long'", "too long"),
+        ("UPDATE a SET tags = ARRAY['abc']", "too long"),
+        (
+            "INSERT INTO a (id, t) VALUES (3, '10:00:00.0001')",
+            "holds 3 places",
+        ),
+        (
+            "UPDATE a SET t = (z + interval '0.0015 seconds')::time",
+            "holds 3 places",
+        ),
+        ("SELECT md5((id, k)::text) FROM a", "concat_ws"),
+        ("SELECT n::text FROM a", "trim_scale"),
+        (
+            "SELECT concat(x) FROM (SELECT avg(n) AS x FROM a) q",
+            "trim_scale",
+        ),
+        (
+            "SELECT array_to_string(array_agg(coalesce(n, 0)), ',') FROM a",
+            "trim_scale",
+        ),
+        ("SELECT '$' || (SELECT max(n) FROM a)", "trim_scale"),
+        (
+            "CREATE TABLE texts AS SELECT array_agg(n)::text FROM a",
+            "trim_scale",
+        ),
+    ] {
+        cluster.psql(sql).fails_with(cause);
+    }
+    assert_eq!(ours.sql("SELECT count(*) FROM a"), "2");
+    let declaration = ours.sql("SHOW CREATE TABLE a");
+    cluster
+        .shell(&format!("{declaration}; EXPLAIN SELECT s FROM a"))
+        .succeeds();
+}
+
+#[test]
+fn a_script_for_views_that_last_a_session_runs_again_and_after_an_edit() {
+    let cluster = Cluster::start("");
+    let run = |script: &str| {
+        cluster
+            .shell(script)
+            .succeeds()
+            .lines()
+            .last()
+            .unwrap()
+            .to_owned()
+    };
+    let fresh = "DROP TABLE IF EXISTS t; CREATE TABLE t (n INT); INSERT INTO t VALUES (1); CREATE VIEW v AS SELECT n FROM t; SELECT * FROM v";
+    let with_job = "CREATE VIEW v AS SELECT n FROM t; CREATE OR REPLACE TABLE j AS SELECT sum(n) AS n FROM v; DROP VIEW v; SELECT * FROM j";
+    for (script, value) in [
+        (fresh, "1"),
+        (fresh, "1"),
+        (with_job, "1"),
+        (with_job, "1"),
+        (
+            "CREATE VIEW v AS SELECT n + 1 AS n FROM t; SELECT * FROM v",
+            "2",
+        ),
+        (
+            "CREATE OR REPLACE VIEW v AS SELECT n + 2 AS n FROM t; SELECT * FROM v",
+            "3",
+        ),
+        (
+            "CREATE VIEW j AS SELECT n + 3 AS n FROM t; SELECT * FROM j",
+            "4",
+        ),
+        (
+            "CREATE VIEW `a b` AS SELECT n + 4 AS n FROM t; SELECT * FROM `a b`",
+            "5",
+        ),
+        ("SELECT * FROM v", "1"),
+    ] {
+        assert_eq!(run(script), value, "{script}");
+    }
 }

@@ -105,6 +105,9 @@ fn read_on_its_topic_is_enough_for_a_table() {
         ),
         "n\n2\n"
     );
+    let same_name =
+        "DROP VIEW IF EXISTS hr_v; CREATE VIEW hr_v AS SELECT k FROM hr_t; SELECT * FROM hr_v";
+    assert_eq!(cluster.shell(GUEST, "hr", same_name), "k\n1\n");
 }
 
 #[test]

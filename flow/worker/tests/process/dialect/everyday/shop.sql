@@ -10,8 +10,8 @@ INSERT INTO orders VALUES
   (3, 'Bob', 0.125, 0, 0.25, 2.5, true, now() - interval '2 days', now() - interval '1 hour', current_date + 5, '{"via": "app", "n": 3}', '{}', 'medium'),
   (4, 'Bob', 7, 5, 3.00, 1e3, NULL, '2024-03-02 23:30', '2024-04-15', '2024-03-02', '[]', '{z,NULL}', 'low'),
   (5, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL);
-CREATE TABLE people (name text PRIMARY KEY, city text, codes char(3)[], waits interval[], mail citext);
-INSERT INTO people VALUES ('ann', 'Oslo', '{a,bc}', '{1 day,24 hours}', 'A@x'), ('Bob', 'São Paulo', '{a}', '{9 hours,100 hours}', 'a@X'), ('cy', NULL, NULL, NULL, NULL);
+CREATE TABLE people (name text PRIMARY KEY, city text, codes char(3)[], waits interval[], mail citext, closes time);
+INSERT INTO people VALUES ('ann', 'Oslo', '{a,bc}', '{1 day,24 hours}', 'A@x', '24:00'), ('Bob', 'São Paulo', '{a}', '{9 hours,100 hours}', 'a@X', '09:30:00.000250'), ('cy', NULL, NULL, NULL, NULL, NULL);
 
 -- queries
 SELECT id, price * quantity AS a, price - fee AS b, round(price / 3, 4) AS c, quantity ^ 2 AS d, quantity & 3 AS e, quantity >> 1 AS f, sqrt(fee) AS g, trunc(price, 1) AS h FROM orders WHERE quantity>-2;
@@ -45,6 +45,16 @@ SELECT name, latest.id FROM people LEFT JOIN LATERAL (SELECT id FROM orders WHER
 SELECT id, (SELECT city FROM people WHERE name = who) AS a, (SELECT p.fee FROM orders p WHERE p.who = o.who ORDER BY p.id LIMIT 1 OFFSET 1) AS b FROM orders o;
 SELECT who, NULL AS a, count(*) FILTER (WHERE fee > (SELECT avg(fee) FROM orders)) FROM orders GROUP BY 1;
 SELECT id, name, (quantity, fee) < (2, 2) AS a FROM orders LEFT JOIN people ON who = name AND id > (SELECT min(id) FROM orders) JOIN (VALUES (1), (2), (3)) v ON id = column1;
+SELECT id, trim_scale(price)::text AS a, '$' || round(price * quantity, 2) AS b, price::numeric(8, 1)::text AS c, concat(ceil(price), trim_scale(paid_fee)) AS d FROM (SELECT *, coalesce(fee, 0) AS paid_fee FROM orders) o;
+SELECT t, t > '9:00' AS a, t + interval '15 hours' AS b, extract(microseconds FROM t) AS c, count(*) FROM (SELECT (made + interval '0.000123 seconds')::time AS t FROM orders) o GROUP BY t;
+SELECT name, closes, closes < '9:45' AS a, closes - TIME '00:00' AS b, coalesce(closes, '8:00') AS c, min(closes) OVER () AS d, TIME '01:02:03.000004' AS e FROM people;
+SELECT made::time AS t FROM orders UNION SELECT '23:30' UNION SELECT TIME '10:00:05.25';
+SELECT DISTINCT ON (1) upper(who) AS who, id FROM orders ORDER BY 1, 2 DESC;
+SELECT DISTINCT ON (2, quantity) quantity % 2 AS quantity, paid FROM orders;
+-- refused: use round
+SELECT sum(f)::text FROM (SELECT coalesce(fee, 0) FROM orders) o (f) GROUP BY f;
+-- refused: use round
+SELECT f || '' FROM (SELECT fee AS f FROM orders UNION ALL SELECT 1) o;
 -- refused: in the query that reads the view
 SELECT id, current_date - due FROM orders WHERE id = 5;
 -- refused: in the query that reads the view

@@ -1,7 +1,9 @@
 //! The one path of a statement, from the shell, a file, the console or a PostgreSQL client. An
 //! entrance only splits its input and presents the replies.
 
-use std::sync::Arc;
+mod views;
+
+use std::sync::{Arc, Mutex};
 
 use flow_model::{Value, Zone};
 use flow_plan::{Plan, Position};
@@ -110,6 +112,8 @@ pub(super) struct Interpreter {
     /// What a user of the console may read.
     pub(super) rights: Option<Arc<Rights>>,
     session: SessionThread,
+    /// The name and the statement of each view that this shell or console has stored.
+    stored_views: Mutex<Vec<(String, String)>>,
 }
 
 impl Interpreter {
@@ -118,6 +122,7 @@ impl Interpreter {
             client,
             rights,
             session: SessionThread::default(),
+            stored_views: Mutex::default(),
         }
     }
 
@@ -144,12 +149,34 @@ impl Interpreter {
         entrance: &mut impl Entrance,
     ) -> Result<Reply, Failure> {
         let sql = streaming::in_place(script[index].0, &script[index].1);
-        let (text, script, origin) = (sql.clone(), Arc::clone(script), self.client.origin);
+        let (text, all, origin) = (sql.clone(), Arc::clone(script), self.client.origin);
         let step = self.session.with(&self.client, move |it| {
-            plan(it, &text, &script[index + 1..], origin)
+            plan(it, &text, &all[index + 1..], origin)
         });
-        let outcome = match step.await?? {
-            Step::Change(command) => return self.change(command, sql, entrance).await,
+        let reply = match step.await? {
+            Ok(step) => {
+                self.perform(step, &sql, &script[index + 1..], entrance)
+                    .await
+            }
+            Err(failure) => Err(failure),
+        };
+        if let Err(failure) = &reply
+            && let Some(plan) = self.query_with_declared_views(&sql, failure).await
+        {
+            return self.stream(*plan, entrance).await.map(Reply::Result);
+        }
+        reply
+    }
+
+    async fn perform(
+        &self,
+        step: Step,
+        sql: &str,
+        later: &[(Position, String)],
+        entrance: &mut impl Entrance,
+    ) -> Result<Reply, Failure> {
+        let outcome = match step {
+            Step::Change(command) => return self.change(command, sql, later, entrance).await,
             Step::ShowView(name) => Outcome::Definition(self.definition(&name).await?),
             Step::Other(outcome) => outcome,
         };
@@ -165,52 +192,10 @@ impl Interpreter {
             Outcome::Explain(plan) => Output::of(streaming::explanation(&plan)?),
             Outcome::Definition(text) => Output::Definition(text),
             Outcome::Tables(declared) => Output::of(self.tables(&declared, entrance).await?),
-            Outcome::Undeclared => self.query(&sql, Zone::UTC, entrance).await?,
-            Outcome::UndeclaredInZone(zone) => self.query(&sql, zone, entrance).await?,
+            Outcome::Undeclared => self.query(sql, Zone::UTC, entrance).await?,
+            Outcome::UndeclaredInZone(zone) => self.query(sql, zone, entrance).await?,
             Outcome::Query(plan) => self.stream(*plan, entrance).await?,
         }))
-    }
-
-    async fn change(
-        &self,
-        command: Command,
-        sql: String,
-        entrance: &mut impl Entrance,
-    ) -> Result<Reply, Failure> {
-        let Command::CreateView(view) = &command else {
-            return self.apply(command, entrance).await;
-        };
-        // A shell needs no cluster for constants.
-        if !view.reads_tables && self.client.origin == Origin::Shell {
-            return self.declare(sql).await.map(|_| Reply::Done);
-        }
-        // A view that the cluster cannot store is declared, as every view is in Flink.
-        let (name, may_lack_rights) = (view.name.clone(), !self.client.origin.is_postgres());
-        let needs_stream = !self.is_query(&view.query).await?;
-        let obstacle = match needs_stream {
-            true => Error::unsupported(
-                "its query needs a stream, so only CREATE MATERIALIZED VIEW can store it",
-            ),
-            // A declared view leaves that choice to each statement that reads it.
-            false if view.is_ambiguous && !self.client.origin.is_postgres() => Error::unsupported(
-                "its topic has records with rows inside; to store it, write topics.NAME or typed.NAME",
-            ),
-            false => match self.apply(command, entrance).await {
-                Err(Failure::Running(error)) if error.is_denial() && may_lack_rights => error,
-                other => return other,
-            },
-        };
-        // It must not seem to have replaced one that others see.
-        if self.client.engine.view_text(&name).await?.is_some() {
-            return Err(obstacle.into());
-        }
-        self.declare(sql).await?;
-        entrance
-            .warn(format!(
-                "view `{name}` lasts only for this session: {obstacle}"
-            ))
-            .await;
-        Ok(Reply::Done)
     }
 
     async fn apply(
@@ -292,14 +277,11 @@ impl Interpreter {
         zone: Zone,
         entrance: &mut impl Entrance,
     ) -> Result<Output, Error> {
-        for notice in self.client.engine.notices(sql).await {
+        let (notices, batches) = self.client.engine.query_with_notices(sql, zone).await;
+        for notice in notices {
             entrance.warn(notice).await;
         }
-        self.client
-            .engine
-            .query_in(sql, zone)
-            .await
-            .map(Output::Rows)
+        batches.map(Output::Rows)
     }
 
     async fn stream(

@@ -1,0 +1,128 @@
+//! Refuses the text of a plain `numeric` that a table has stored with a fixed number of places.
+
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchema};
+use datafusion::config::ConfigOptions;
+use datafusion::datasource::source_as_provider;
+use datafusion::error::Result;
+use datafusion::logical_expr::utils::merge_schema;
+use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, LogicalPlan, TableScan};
+use datafusion::optimizer::AnalyzerRule;
+use flow_model::dialect::LOST_SCALE;
+
+use super::call::Call;
+use super::type_rules::{Class, digits, element_type};
+use crate::Error;
+use crate::provider::Provider;
+
+/// The scale of their result does not depend on that of their argument.
+const SCALING: [&str; 3] = ["round", "trunc", "trim_scale"];
+
+/// Returns whether each column of a table has a type that stands for a plain `numeric`.
+fn of_table(scan: &TableScan) -> Vec<bool> {
+    let has_sql_types = source_as_provider(&scan.source).is_ok_and(|it| {
+        let any: &dyn std::any::Any = &*it;
+        any.downcast_ref().is_some_and(Provider::has_sql_types)
+    });
+    let fields = scan.projected_schema.fields().iter();
+    Vec::from_iter(fields.map(|it| match element_type(it.data_type()) {
+        DataType::Decimal128(38, 20) => true,
+        DataType::Decimal128(38, 18 | 19) => has_sql_types,
+        _ => false,
+    }))
+}
+
+/// Returns whether a value takes its scale from one of the `lost` columns. Fails if it is their text.
+fn of_expr(expr: &Expr, lost: &[Column], schema: &DFSchema) -> Result<bool> {
+    let mut operands = Vec::new();
+    expr.apply_children(|it| {
+        operands.push(of_expr(it, lost, schema)?);
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    let converts = match expr {
+        Expr::Column(column) | Expr::OuterReferenceColumn(_, column) => {
+            return Ok(lost
+                .iter()
+                .any(|it| it == column || (column.relation.is_none() && it.name == column.name)));
+        }
+        Expr::ScalarSubquery(it) => return Ok(of_plan(&it.subquery, lost)?.contains(&true)),
+        Expr::Exists(it) => return of_plan(&it.subquery.subquery, lost).map(|_| false),
+        Expr::InSubquery(it) => return of_plan(&it.subquery.subquery, lost).map(|_| false),
+        Expr::SetComparison(it) => return of_plan(&it.subquery.subquery, lost).map(|_| false),
+        Expr::ScalarFunction(it) if SCALING.contains(&it.name()) => return Ok(false),
+        Expr::ScalarFunction(it) => it.name() != "arrow_typeof",
+        other => matches!(other, Expr::Cast(_) | Expr::TryCast(_)),
+    };
+    if !operands.contains(&true) {
+        return Ok(false);
+    }
+    let result = expr.get_type(schema)?;
+    let result = element_type(&result);
+    match Class::of(result) {
+        Class::Text | Class::Padded | Class::Json if converts => {
+            Err(Error::unsupported(LOST_SCALE).into())
+        }
+        class => Ok(class == Class::Numeric
+            && digits(result).1 >= 18
+            && Call::target_of(expr).is_none_or(|it| it.limit.is_none())),
+    }
+}
+
+/// Returns whether each column of a plan has lost its scale. `outer` are those of enclosing queries.
+fn of_plan(plan: &LogicalPlan, outer: &[Column]) -> Result<Vec<bool>> {
+    let (mut lost, mut inputs) = (outer.to_vec(), Vec::new());
+    // The right side of a lateral join reads the left one.
+    let is_join = matches!(plan, LogicalPlan::Join(_));
+    for input in plan.inputs() {
+        let flags = of_plan(input, if is_join { &lost } else { outer })?;
+        let columns = input.schema().columns().into_iter().zip(&flags);
+        lost.extend(columns.filter(|it| *it.1).map(|it| it.0));
+        inputs.push(flags);
+    }
+    let schema = merge_schema(&plan.inputs());
+    let of_all = |exprs: &[Expr]| {
+        exprs
+            .iter()
+            .map(|it| of_expr(it, &lost, &schema))
+            .collect::<Result<Vec<_>>>()
+    };
+    let (exprs, columns) = (plan.expressions(), plan.schema().columns());
+    let computed = of_all(&exprs)?;
+    Ok(match plan {
+        LogicalPlan::TableScan(scan) => of_table(scan),
+        LogicalPlan::Projection(_) => computed,
+        LogicalPlan::Distinct(Distinct::On(it)) => of_all(&it.select_expr)?,
+        LogicalPlan::Unnest(it) => it
+            .dependency_indices
+            .iter()
+            .map(|at| inputs[0][*at])
+            .collect(),
+        LogicalPlan::Union(_) | LogicalPlan::RecursiveQuery(_) | LogicalPlan::SubqueryAlias(_) => {
+            (0..columns.len())
+                .map(|at| inputs.iter().any(|it| it.get(at) == Some(&true)))
+                .collect()
+        }
+        _ => {
+            for (expr, _) in exprs.iter().zip(computed).filter(|it| it.1) {
+                let (relation, name) = expr.qualified_name();
+                lost.push(Column::new(relation, name));
+            }
+            columns.iter().map(|it| lost.contains(it)).collect()
+        }
+    })
+}
+
+/// The rule that follows such numbers through a plan.
+#[derive(Debug)]
+pub(super) struct Scales;
+
+impl AnalyzerRule for Scales {
+    fn name(&self) -> &'static str {
+        "scales"
+    }
+
+    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
+        of_plan(&plan, &[]).map(|_| plan)
+    }
+}
