@@ -10,7 +10,7 @@ use thalweg_cluster::rollback::STATUS_INTERVAL_MS;
 use thalweg_log::crc32c;
 
 use crate::disasters::configure_as_sole_voter;
-use crate::harness::{Broker, batch, eventually};
+use crate::harness::{Broker, batch, eventually, eventually_within};
 use crate::http::get;
 use crate::metrics::MetricsPage;
 use crate::moves::{
@@ -257,6 +257,14 @@ fn a_restored_node_waits_for_the_files_of_its_only_partner() {
     restore(backup);
 
     let (present, away) = start_without_complete_files(&mut nodes);
+    // After a minute, the node with the damaged replica names the remedy too.
+    let log = || nodes.node(COMPLETE).log();
+    let is_advised = || log().contains("Otherwise restore the files and restart");
+    assert!(
+        eventually_within(Duration::from_secs(120), is_advised),
+        "{}",
+        log()
+    );
     stop(&mut nodes, COMPLETE);
     fs::rename(away, present).unwrap();
     nodes.start_one(COMPLETE);
