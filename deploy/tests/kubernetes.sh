@@ -81,8 +81,19 @@ kill $load
 wait $load || { cat load.log && false; }
 cat load.log
 written=$(tail -n 1 load.log | jq .acknowledged)
-total() { thalweg consume total --from-beginning </dev/null | tail -n 1; }
-eventually prints "\"n\":$written}" total
+latest() { thalweg consume "$1" --from-beginning </dev/null | tail -n 1; }
+eventually prints "\"n\":$written}" latest total
 ok "every write is there once, and the job has counted $written"
+
+kubectl exec -i deploy/kafka-flow -- thalweg-flow deploy --name distinct - <<'SQL'
+CREATE TABLE numbers (id INT) WITH ('connector' = 'datagen', 'fields.id.kind' = 'sequence', 'fields.id.start' = '1', 'fields.id.end' = '200000');
+CREATE TABLE texts (id INT PRIMARY KEY NOT ENFORCED, n BIGINT) WITH ('connector' = 'upsert-kafka', 'topic' = 'texts',
+  'properties.bootstrap.servers' = 'kafka:9092', 'key.format' = 'json', 'value.format' = 'json');
+SET 'table.exec.mini-batch.enabled' = 'true';
+INSERT INTO texts SELECT 1, COUNT(DISTINCT REPEAT(MD5(CAST(id AS STRING)), 63)) FROM numbers;
+SQL
+eventually prints '"n":200000}' latest texts
+[ "$(kubectl get pod --output json | jq '[.items[] | select(.metadata.name | startswith("kafka-flow")) | .. | .lastState?.terminated.reason] | index("OOMKilled")')" = null ]
+ok "a worker with 256 MiB has kept 400 MB of state"
 helm uninstall kafka --wait
 kubectl delete pvc,secret,job --all
