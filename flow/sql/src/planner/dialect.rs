@@ -53,6 +53,18 @@ impl From<Expr> for Operand {
     }
 }
 
+/// Returns the dialect's name of a type whose quoted literals only the dialect can read.
+fn temporal_name(data_type: &DataType) -> Option<&'static str> {
+    match (data_type, SourceType::of(data_type)) {
+        (DataType::Date, _) => Some("date"),
+        (DataType::Timestamp(..=6), _) => Some("timestamp"),
+        (DataType::TimestampLtz(..=6), _) => Some("timestamptz"),
+        (_, Some(SourceType::Time)) => Some("time"),
+        (_, Some(SourceType::Interval)) => Some("interval"),
+        _ => None,
+    }
+}
+
 /// Returns a source type that the dialect takes for text.
 pub(super) fn hidden_type(expr: &Expr) -> Option<SourceType> {
     SourceType::within(&expr.data_type).filter(|it| {
@@ -250,15 +262,7 @@ impl Planner<'_> {
         let to = args
             .iter()
             .filter(|_| compares)
-            .find_map(|it| match &it.expr.data_type {
-                DataType::Date => Some("date"),
-                DataType::Timestamp(..=6) => Some("timestamp"),
-                DataType::TimestampLtz(..=6) => Some("timestamptz"),
-                other if *other == SourceType::Time.data_type() => Some("time"),
-                other => {
-                    (SourceType::of(other) == Some(SourceType::Interval)).then_some("interval")
-                }
-            });
+            .find_map(|it| temporal_name(&it.expr.data_type));
         for (arg, term) in args.iter_mut().zip(&term.args) {
             if let (Some(to), TermKind::Literal(_), DataType::String) =
                 (to, &term.kind, &arg.expr.data_type)
@@ -270,18 +274,15 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Beside a computed or captured time, gives a quoted literal or a `TIME` that type and its spelling.
+    /// Gives text the type of a date or a time beside it, and a `TIME` that of a computed time.
     pub(super) fn align_times(&self, exprs: &mut [Expr]) -> Result<(), String> {
-        if self.cluster.dialect().is_some()
-            && exprs
-                .iter()
-                .any(|it| SourceType::of(&it.data_type) == Some(SourceType::Time))
-        {
+        let to = exprs.iter().find_map(|it| temporal_name(&it.data_type));
+        if let (Some(to), Some(_)) = (to, self.cluster.dialect()) {
             for expr in exprs
                 .iter_mut()
                 .filter(|it| matches!(it.data_type, DataType::String | DataType::Time(_)))
             {
-                *expr = self.computed("CAST({0} AS time)", &[expr.clone().into()])?;
+                *expr = self.computed(&format!("CAST({{0}} AS {to})"), &[expr.clone().into()])?;
             }
         }
         Ok(())
