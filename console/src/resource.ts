@@ -1,7 +1,7 @@
 // Data that is loaded again while the page is visible.
 
-import { useCallback, useEffect, useState } from "preact/hooks";
-import { request } from "./api";
+import { useCallback, useEffect, useMemo, useState } from "preact/hooks";
+import { HttpError, request } from "./api";
 
 const REFRESH_MS = 2000;
 
@@ -60,6 +60,22 @@ export function useResource<T>(route: string, refreshMs?: number): Resource<T> {
     useCallback((signal: AbortSignal) => request<T>("GET", route, undefined, signal), [route]),
     refreshMs,
   );
+}
+
+/** As `useResource`, but a denied request is not repeated, because each denial is audited. */
+export function useIfAllowed<T>(route: string): Resource<T | undefined> {
+  const load = useMemo(() => {
+    let isDenied = false;
+    return async (signal: AbortSignal): Promise<T | undefined> => {
+      try {
+        return isDenied ? undefined : await request<T>("GET", route, undefined, signal);
+      } catch (error) {
+        isDenied = error instanceof HttpError && error.status === 403;
+        throw error;
+      }
+    };
+  }, [route]);
+  return usePolled(load);
 }
 
 /** Loads a route once, for data that is costly or needs a right that the user may lack. */

@@ -10,7 +10,7 @@ import { count, counted } from "../format";
 import type { Job } from "../jobs";
 import { poolParameter } from "../pool";
 import { Rates } from "../rates";
-import { useOnce, useResource } from "../resource";
+import { useIfAllowed, useResource } from "../resource";
 
 const BUSIEST = 5;
 
@@ -143,9 +143,9 @@ function Throughput(): VNode {
   );
 }
 
-/** Shows nothing to a user who may not list jobs, and asks only once, since each denial is audited. */
+/** Shows nothing to a user who may not list jobs. */
 function FailedJobs(): VNode | null {
-  const jobs = useOnce<Listing<Job>>(withQuery("jobs", { sort: "state", ...poolParameter() }));
+  const jobs = useIfAllowed<Listing<Job>>(withQuery("jobs", { sort: "state", ...poolParameter() }));
   const failed = jobs.data?.items.filter((job) => job.state === "failed") ?? [];
   if (failed.length === 0) return null;
   return (
