@@ -291,7 +291,7 @@ fn empty_outcome(session: &Session<'_>, name: &str) -> Outcome {
         "keys" | "standby" | "savepoint" => conditions.push(format!("keys: {}", options.keys)),
         "start" | "takeover" | "backfills" | "lookups" | "idle" => {}
         "beyond-memory" | "within-memory" => {
-            conditions.push(format!("`--memory`: {} MiB", memory(session, name)))
+            conditions.push(format!("`--memory`: {} MiB", memory(session, name)));
         }
         _ => conditions.push(format!("events: {}", events(session, name))),
     }
