@@ -30,6 +30,7 @@ mod oracle;
 mod peers;
 mod power_loss;
 mod quiescence;
+mod races;
 mod racks;
 mod random;
 mod recorder;
@@ -55,7 +56,7 @@ pub use balancing::{Model, Thread, check_balancer};
 pub use busy::keep_busy_leaders;
 #[doc(hidden)]
 pub use drill::{
-    DrillOutcome, recover_restored_and_intact, restore_beside_damaged_partner, run_drill,
+    DrillOutcome, Histories, recover_restored_and_intact, restore_beside_damaged_partner, run_drill,
 };
 #[doc(hidden)]
 pub use election_scenarios::{elect_corrupt_replica, elect_damaged_replica, elect_stale_replica};
@@ -64,6 +65,8 @@ pub use mirror::{MirrorOutcome, mirror_and_promote};
 #[doc(hidden)]
 pub use power_loss::PowerLossSituations;
 pub use power_loss::{PowerLoss, PowerLossOutcome, Progress, power_loss};
+#[doc(hidden)]
+pub use races::{Race, run_race};
 pub use random::Random;
 pub use replacement::replace_replicas;
 #[doc(hidden)]

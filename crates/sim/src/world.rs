@@ -149,7 +149,7 @@ pub(crate) struct World {
     /// The node that was last isolated for being a leader.
     pub(crate) isolated_leader: Option<BrokerId>,
     /// The node and incarnation that led each partition in each epoch.
-    leaders: BTreeMap<(TopicPartition, LeaderEpoch), (BrokerId, u64)>,
+    pub(crate) leaders: BTreeMap<(TopicPartition, LeaderEpoch), (BrokerId, u64)>,
     pub(crate) clients: BTreeMap<ClientId, Box<dyn Client>>,
     /// When each client runs next. An earlier wake-up replaces a later one.
     next_steps: BTreeMap<ClientId, Tick>,

@@ -5,7 +5,7 @@ use std::fmt;
 use thalweg_model::defect::Defect;
 
 use crate::violation::Violation;
-use crate::{Plan, PowerLoss, Progress, Workload, play_anomaly, power_loss, run_eagerly};
+use crate::{Plan, PowerLoss, Progress, Race, Workload, play_anomaly, power_loss, run_eagerly};
 
 /// A kind of simulation run. The number in a variant is the node count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,10 +43,12 @@ pub enum RunKind {
     WriteCaching,
     /// A random disaster, and an operator who follows the advice.
     Drill,
+    /// A power loss in the window of a storage race.
+    Race(Race),
 }
 
 impl RunKind {
-    const ALL: [Self; 25] = [
+    const ALL: [Self; 29] = [
         Self::PowerLoss,
         Self::Cluster(1),
         Self::Cluster(3),
@@ -72,6 +74,10 @@ impl RunKind {
         Self::LateAssignment,
         Self::WriteCaching,
         Self::Drill,
+        Self::Race(Race::FailedCheckpoint),
+        Self::Race(Race::Removal),
+        Self::Race(Race::Truncation),
+        Self::Race(Race::Snapshot),
     ];
 
     /// Looks up a kind of run by its display name.
@@ -100,6 +106,7 @@ impl RunKind {
                 crate::run_with_write_caching(plan).outcome.violation
             }
             Self::Drill => crate::run_drill(seed, false).outcome.violation,
+            Self::Race(race) => crate::run_race(race, seed).violation,
             Self::Anomalies => play_anomaly(seed)?.err(),
         }
     }
@@ -150,6 +157,10 @@ impl fmt::Display for RunKind {
             Self::LateAssignment => f.write_str("late assignment"),
             Self::WriteCaching => f.write_str("write caching"),
             Self::Drill => f.write_str("drill"),
+            Self::Race(Race::FailedCheckpoint) => f.write_str("checkpoint race"),
+            Self::Race(Race::Removal) => f.write_str("removal race"),
+            Self::Race(Race::Truncation) => f.write_str("truncation race"),
+            Self::Race(Race::Snapshot) => f.write_str("snapshot race"),
             Self::Anomalies => f.write_str("anomalies"),
         }
     }
@@ -163,14 +174,7 @@ pub(super) const fn run_kinds_for(defect: Defect) -> &'static [RunKind] {
     const CONTEST: &[RunKind] = &[RunKind::Contest(3), RunKind::Contest(5)];
     const REASSIGNMENTS: &[RunKind] = &[RunKind::Reassignments, RunKind::Cluster(3)];
     const TIGHT: &[RunKind] = &[RunKind::Tight(1), RunKind::Tight(3)];
-    const LAG: &[RunKind] = &[RunKind::Lag(3), RunKind::Lag(5)];
     const SLOW: &[RunKind] = &[RunKind::Tight(3), RunKind::Lag(3), RunKind::Groups(3)];
-    const COPIES: &[RunKind] = &[
-        RunKind::Compaction(3),
-        RunKind::Compaction(5),
-        RunKind::Lag(3),
-        RunKind::Lag(5),
-    ];
     const GROUPS: &[RunKind] = &[RunKind::Groups(1), RunKind::Groups(3)];
     const MEMBERS: &[RunKind] = &[RunKind::Groups(3), RunKind::Groups(5)];
 
@@ -189,9 +193,11 @@ pub(super) const fn run_kinds_for(defect: Defect) -> &'static [RunKind] {
         | Defect::LargeEntryNotSynced => DISK,
         Defect::BulkNotSynced => &[RunKind::Bulk(1), RunKind::Bulk(3), RunKind::PowerLoss],
         Defect::BulkIntoAnySegment => &[RunKind::Bulk(3)],
-        Defect::ReplayCutsFiles
-        | Defect::TruncationReleasedEarly
-        | Defect::RemovedBeforeItsBlocks => &[RunKind::Large],
+        Defect::ReplayCutsFiles => &[RunKind::Large],
+        Defect::TruncationReleasedEarly => &[RunKind::Race(Race::Truncation)],
+        Defect::RemovedBeforeItsBlocks => &[RunKind::Race(Race::Removal)],
+        Defect::FailedCheckpointCounts => &[RunKind::Race(Race::FailedCheckpoint)],
+        Defect::CopyNotSynced | Defect::BeginningNotStored => &[RunKind::Race(Race::Snapshot)],
         Defect::AckBeforeJournal
         | Defect::DuplicateAckedBeforeCommit
         | Defect::ReadBeyondHighWatermark
@@ -200,14 +206,12 @@ pub(super) const fn run_kinds_for(defect: Defect) -> &'static [RunKind] {
         | Defect::SequenceGapAccepted
         | Defect::ProducersLostOnRestart
         | Defect::IndexLooksTooFar => NODE,
-        Defect::FailedCheckpointCounts | Defect::RefusedFirstCopyAwaited => TIGHT,
+        Defect::RefusedFirstCopyAwaited => TIGHT,
         Defect::LogMatchingSkipped | Defect::RestartCommitsAll | Defect::TrustEndedOnOne => CLUSTER,
         Defect::RestsBeforeAllHaveAll => SLOW,
         Defect::EmptyNodeInSync | Defect::VotesBeforeCaughtUp => &[RunKind::Replacement],
         Defect::StaleAssignmentHandedOut => &[RunKind::LateAssignment],
         Defect::RestoredReplicaVotes => &[RunKind::Production(5)],
-        Defect::CopyNotSynced => LAG,
-        Defect::BeginningNotStored => COPIES,
         Defect::ChangeOverWhenCommitted | Defect::LeavingReplicasUnknown => REASSIGNMENTS,
         Defect::PromisesBeforePersist
         | Defect::VoteNotStored

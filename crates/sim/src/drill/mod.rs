@@ -10,7 +10,7 @@ mod operator;
 mod scripts;
 mod steps;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_cluster::node_recovery::stored_partitions;
@@ -19,7 +19,7 @@ use thalweg_model::{BrokerId, TopicPartition};
 use thalweg_replica::CacheLimits;
 
 use self::ledger::Ledger;
-pub use self::scripts::{recover_restored_and_intact, restore_beside_damaged_partner};
+pub use self::scripts::{Histories, recover_restored_and_intact, restore_beside_damaged_partner};
 use crate::network::Network;
 use crate::node::SimNode;
 use crate::reverts::QUORUM_WAIT_MS;
@@ -56,6 +56,8 @@ struct Drill {
     hiding: BTreeSet<BrokerId>,
     /// The stopped nodes that the operator takes to be lost for good.
     lost: BTreeSet<BrokerId>,
+    /// The incarnation in which each node was last restored or wiped.
+    rolled_back: BTreeMap<BrokerId, u64>,
 }
 
 /// Runs the drill of a seed. Topics have write caching in the even seeds.
@@ -116,6 +118,7 @@ impl Drill {
             stopped: BTreeSet::new(),
             hiding: BTreeSet::new(),
             lost: BTreeSet::new(),
+            rolled_back: BTreeMap::new(),
         };
         let result = drill.form().and_then(|()| steps(&mut drill));
         drill.outcome(result)

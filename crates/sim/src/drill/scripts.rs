@@ -39,19 +39,38 @@ pub fn restore_beside_damaged_partner(seed: u64, restored_starts_first: bool) ->
     })
 }
 
+/// How the logs in [`recover_restored_and_intact`] differ, besides the forgotten record.
+#[derive(Clone, Copy, Debug)]
+pub struct Histories {
+    /// The restored replica has got a record since its restore.
+    pub has_new_record: bool,
+    /// The intact log starts after the end of the restored one.
+    pub are_disjoint: bool,
+}
+
 /// Three of five replicas continue without a record, because one of them was restored. The cluster
 /// is then recovered from that one, which has the latest term, and from one that has the record.
+///
+/// # Panics
+/// If the steps do not lead to these histories.
 #[must_use]
-pub fn recover_restored_and_intact(seed: u64, has_new_records: bool) -> DrillOutcome {
+pub fn recover_restored_and_intact(seed: u64, histories: Histories) -> DrillOutcome {
     let [fourth, fifth, sixth] = [4, 5, 6].map(BrokerId);
     Drill::run(seed, controller_and_brokers(5), true, |drill| {
         drill.back_up(RESTORED);
         drill.stop(fifth, true)?;
         drill.stop(sixth, true)?;
         drill.pass(2_000)?;
+        let widest = drill.partitions[drill.partitions.len() - 1];
+        if histories.are_disjoint {
+            drill.write()?;
+            drill.write()?;
+            drill.delete_records(widest)?;
+        }
         drill.write()?;
         let number = drill.last_number;
         drill.pass(2_500)?;
+        let intact = drill.world.node(INTACT).served_gauges(widest);
         for id in [RESTORED, INTACT, fourth] {
             drill.stop(id, false)?;
         }
@@ -60,13 +79,21 @@ pub fn recover_restored_and_intact(seed: u64, has_new_records: bool) -> DrillOut
         drill.start(&[RESTORED, fifth, sixth].into())?;
         drill.give_up(INTACT)?;
         drill.give_up(fourth)?;
-        let widest = drill.partitions[drill.partitions.len() - 1];
         drill.await_state("a majority continues", |it| {
             !it.leaderless().contains(&widest)
         })?;
-        if has_new_records {
+        if histories.has_new_record {
             drill.write()?;
         }
+
+        let restored = drill.world.node(RESTORED).served_gauges(widest);
+        assert_eq!(
+            restored
+                .zip(intact)
+                .map(|(restored, intact)| restored.log_end <= intact.log_start),
+            Some(histories.are_disjoint),
+            "the logs are as requested"
+        );
 
         drill.lost = [fourth, fifth, sixth].into();
         drill.recover([CONTROLLER, RESTORED, INTACT].into())?;

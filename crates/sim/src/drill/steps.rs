@@ -52,11 +52,10 @@ impl Drill {
 
     /// Lets time pass, and then waits for the nodes that restart themselves.
     pub(super) fn pass(&mut self, millis: u64) -> Result<(), Violation> {
-        let world = &mut self.world;
         if self.ledger.may_lose_metadata() {
-            // With a grant to a sole voter, the cluster can forget an epoch, and use it again.
-            world.catalog.lost.extend(&self.partitions);
+            self.forget_granted_epochs();
         }
+        let world = &mut self.world;
         world.run_until(world.schedule.now().after_ms(millis).0)?;
         while world
             .nodes
@@ -66,6 +65,15 @@ impl Drill {
             world.step()?;
         }
         self.audit()
+    }
+
+    /// If one of two replicas has led alone, only its disk and the grant in the metadata show that
+    /// epoch. With both lost, the partner may use it again (ADR 0047).
+    fn forget_granted_epochs(&mut self) {
+        let pair = self.partitions[1];
+        self.world.leaders.retain(|&(id, _), &mut (node, led_in)| {
+            id != pair || self.rolled_back.get(&node).is_none_or(|&at| at < led_in)
+        });
     }
 
     /// Waits for up to a minute.
@@ -105,6 +113,15 @@ impl Drill {
         }
         let millis = self.world.random.between(50, 400);
         self.pass(millis)
+    }
+
+    /// Deletes the records that a partition has so far.
+    pub(super) fn delete_records(&mut self, partition: TopicPartition) -> Result<(), Violation> {
+        self.ledger.rely_on(|_, id| id != partition);
+        for node in &mut self.world.nodes {
+            node.delete_numbers(partition);
+        }
+        self.pass(500)
     }
 
     /// Starts those of the nodes that are stopped.
@@ -157,6 +174,7 @@ impl Drill {
         self.note(format_args!("{id} is restored from {medium}"));
         self.world.restores += 1;
         let node = self.world.node(id);
+        self.rolled_back.insert(id, node.incarnation);
         node.expect_rollback();
         node.restore_as(is_copy);
         self.ledger.on_restored(node);
@@ -166,6 +184,7 @@ impl Drill {
         self.note(format_args!("{id} gets an empty disk"));
         self.hiding.remove(&id);
         self.world.node(id).lose_disk();
+        self.rolled_back.insert(id, self.world.node(id).incarnation);
         self.ledger.on_wiped(id);
     }
 

@@ -112,6 +112,12 @@ impl SimNode {
         }
     }
 
+    /// The oldest pending job that writes a journal block, or the oldest that does not.
+    pub(crate) fn next_job(&self, is_block: bool) -> Option<u64> {
+        let mut jobs = self.running.as_ref()?.jobs.iter();
+        jobs.find_map(|(&id, job)| (matches!(job, Job::Block(_)) == is_block).then_some(id))
+    }
+
     /// Whether a job only fills the page cache for write caching, and so does not wait for the disk.
     pub(crate) fn is_caching_job(&self, job: u64) -> bool {
         let job = (self.running.as_ref()).and_then(|running| running.jobs.get(&job));

@@ -528,7 +528,7 @@ impl SimNode {
         ))
     }
 
-    fn served_gauges(&self, partition: TopicPartition) -> Option<ReplicaGauges> {
+    pub(crate) fn served_gauges(&self, partition: TopicPartition) -> Option<ReplicaGauges> {
         let running = self.running.as_ref()?;
         (running.shard).replica_gauges(*running.groups.get(&partition)?)
     }

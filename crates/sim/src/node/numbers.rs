@@ -59,6 +59,16 @@ impl SimNode {
         self.submit(Command::SetFeature(FeatureLevelSet { name, level: 1 }), at);
     }
 
+    /// Deletes all committed records of a partition, if the node leads it.
+    pub(crate) fn delete_numbers(&mut self, partition: TopicPartition) {
+        if let Some(running) = &mut self.running
+            && let Some(&group) = running.groups.get(&partition)
+        {
+            let ticket = running.ticket();
+            let _refused = running.shard.delete_records(group, None, ticket);
+        }
+    }
+
     /// The numbers that a client can read here.
     pub(crate) fn readable_numbers(&mut self, partition: TopicPartition) -> BTreeSet<u64> {
         let found = self.running.as_mut().and_then(|running| {

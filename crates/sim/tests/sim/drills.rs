@@ -1,6 +1,8 @@
 //! Scripted drills, and a sample of the seeds that `cargo xtask sim --drills` runs.
 
-use thalweg_sim::{recover_restored_and_intact, restore_beside_damaged_partner, run_drill};
+use thalweg_sim::{
+    Histories, recover_restored_and_intact, restore_beside_damaged_partner, run_drill,
+};
 
 use crate::situation::search;
 
@@ -35,14 +37,31 @@ fn a_damaged_replica_of_two_is_not_replaced_by_a_restored_one() {
 
 #[test]
 fn a_recovery_elects_the_intact_replica_although_a_restored_one_has_a_later_term() {
-    let outcome = recover_restored_and_intact(1, false).outcome;
-    assert_eq!(outcome.violation, None);
-    assert!(!outcome.trace.text().contains("of 2 has diverged from"));
+    for are_disjoint in [false, true] {
+        let trace = trace_of_recovery(Histories {
+            has_new_record: false,
+            are_disjoint,
+        });
+        assert!(!trace.contains("of 2 has diverged from"), "{are_disjoint}");
+    }
 }
 
 #[test]
 fn a_recovery_makes_the_operator_choose_between_two_histories_of_a_topic() {
-    let outcome = recover_restored_and_intact(1, true).outcome;
-    assert_eq!(outcome.violation, None);
-    assert!(outcome.trace.text().contains("t5-0 of 2 has diverged from"));
+    for are_disjoint in [false, true] {
+        let trace = trace_of_recovery(Histories {
+            has_new_record: true,
+            are_disjoint,
+        });
+        assert!(
+            trace.contains("t5-0 of 2 has diverged from"),
+            "{are_disjoint}"
+        );
+    }
+}
+
+fn trace_of_recovery(histories: Histories) -> String {
+    let outcome = recover_restored_and_intact(1, histories).outcome;
+    assert_eq!(outcome.violation, None, "{histories:?}");
+    outcome.trace.text().to_owned()
 }

@@ -8,6 +8,7 @@ mod busy;
 mod drills;
 mod elections;
 mod history;
+mod races;
 mod replacement;
 mod reverts;
 #[path = "../situation/mod.rs"]
