@@ -15,10 +15,9 @@ use tokio::sync::OnceCell;
 
 use super::iceberg::{Delegate, iceberg_declaration};
 use super::records::Records;
-use super::sample::Sample;
+use super::sample::{BadRecord, Sample};
 use super::topic::{DELAY_SECONDS, TIMESTAMP, TopicDefinition};
 use super::{JobTableEntry, Rights, TOPICS_SCHEMA, is_internal, lock, readable};
-use crate::job::BadRecord;
 
 /// The number of records that are sampled at each end of a topic. A wider type costs a job a
 /// replay, so it looks at more than a query does.

@@ -17,7 +17,6 @@ use super::lock;
 use super::records::{Extent, Records};
 use super::stored;
 use super::typed::Newest;
-use crate::job::BadRecord;
 
 const PARTITIONS_MAX: usize = 8;
 /// How long a topic is searched for its first value, if its ends have none.
@@ -27,6 +26,15 @@ const SCHEMAS_MAX: usize = 32;
 const EXAMPLES_MAX: usize = 8;
 /// The size limit of an example record, which only the first example of a schema may exceed.
 const EXAMPLE_BYTES_MAX: usize = 16 << 10;
+
+/// The place of a record that a job could not decode.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BadRecord {
+    /// The topic and the partition, as in `orders-0`.
+    pub(crate) partition: String,
+    pub(crate) offset: i64,
+}
 
 /// Whether the keys, or the values, start with the id of a schema.
 #[derive(Clone, Default)]

@@ -29,6 +29,8 @@ use change::ChangeFlags;
 use operators::Operators;
 use takeover::Request;
 
+#[doc(hidden)]
+pub use crate::catalog::sample::BadRecord;
 pub(crate) use connector::ConnectorJob;
 pub(crate) use context::reading_context;
 pub(crate) use control::Control;
@@ -37,8 +39,6 @@ pub use environment::{ConnectorOptions, Environment, cache_directory, java_progr
 pub use name::{check_name, legal_name};
 pub use operator_log::{LogLine, OperatorLog};
 pub use operators::Bundle;
-#[doc(hidden)]
-pub use status::BadRecord;
 pub use status::{JobStatus, OperatorStatus, Phase, SourceStatus};
 
 /// A planned script.

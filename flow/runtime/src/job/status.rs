@@ -112,14 +112,6 @@ impl JobStatus {
     }
 }
 
-/// The place of a record that a job could not decode.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BadRecord {
-    /// The topic and the partition, as in `orders-0`.
-    pub(crate) partition: String,
-    pub(crate) offset: i64,
-}
-
 /// A snapshot of a source.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
