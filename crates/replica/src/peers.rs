@@ -194,8 +194,13 @@ impl<D: Disk> Shard<D> {
                     && !replica.has_busy_leader(&self.links)
                 {
                     let (peers, links) = (&replica.peers, &self.links);
-                    let is_reachable = |id| peers.get(&id).is_some_and(|&node| links.is_live(node));
-                    replica.group.tick(is_reachable);
+                    // A live node vouches only for its newest replica. An older one has been lost.
+                    replica.group.tick(|id| {
+                        peers.get(&id).is_some_and(|&node| {
+                            let mut newer = peers.iter().filter(|(other, _)| **other > id);
+                            links.is_live(node) && newer.all(|(_, &at)| at != node)
+                        })
+                    });
                 }
                 self.save_heir(group);
                 self.reset_if_elected(group);

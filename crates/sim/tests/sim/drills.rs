@@ -65,3 +65,10 @@ fn trace_of_recovery(histories: Histories) -> String {
     assert_eq!(outcome.violation, None, "{histories:?}");
     outcome.trace.text().to_owned()
 }
+
+#[test]
+fn a_leader_steps_down_when_its_live_followers_have_lost_their_replicas() {
+    let outcome = run_drill(900_000_000, true).outcome;
+    assert_eq!(outcome.violation, None);
+    assert!(outcome.trace.text().contains("follows Elect"));
+}
