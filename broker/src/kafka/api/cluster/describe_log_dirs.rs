@@ -17,6 +17,7 @@ use thalweg_wire::messages::describe_log_dirs_response::{
 };
 use thalweg_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use thalweg_wire::{ApiKey, Str};
+use tokio::task::spawn_blocking;
 
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
@@ -26,19 +27,50 @@ use crate::task::pause;
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DescribeLogDirs, 1, 5, handle);
 
 fn handle(call: Call) -> Reply {
-    call.respond_later(|request, caller| async move { serve(request, &caller).await })
+    call.respond_large(serve, |response| {
+        response.results.iter().map(|it| it.topics.len()).sum()
+    })
 }
 
-async fn serve(request: DescribeLogDirsRequest, caller: &Caller) -> DescribeLogDirsResponse {
+/// A local replica's topic, size and folder.
+type Replica = (Str, DescribeLogDirsPartition, Option<PathBuf>);
+
+async fn serve(request: DescribeLogDirsRequest, caller: Caller) -> DescribeLogDirsResponse {
     let node_id = caller.kafka.cluster.node_id();
     let is_cordoned = caller.kafka.cluster.image().is_cordoned(node_id);
-
     let directories = Directories::of(&caller.kafka.config);
+    let replicas = collect_replicas(request, &caller).await;
+    let described = spawn_blocking(move || describe(&directories, replicas, is_cordoned));
+    described
+        .await
+        .unwrap_or_else(|_stopping| DescribeLogDirsResponse {
+            error_code: ErrorCode::KafkaStorageError.code(),
+            ..DescribeLogDirsResponse::default()
+        })
+}
+
+/// Groups the replicas by directory. This reads their links, and so may wait for a disk.
+fn describe(
+    directories: &Directories,
+    replicas: Vec<Replica>,
+    is_cordoned: bool,
+) -> DescribeLogDirsResponse {
     let mut topics_by_dir: BTreeMap<PathBuf, Vec<DescribeLogDirsTopic>> = BTreeMap::new();
     for directory in directories.all() {
         topics_by_dir.insert(directory.clone(), Vec::new());
     }
-    collect_topics(request, caller, &directories, &mut topics_by_dir).await;
+    for (name, partition, folder) in replicas {
+        let topics = topics_by_dir
+            .entry(directories.of_partition(folder))
+            .or_default();
+        match topics.last_mut().filter(|topic| topic.name == name) {
+            Some(topic) => topic.partitions.push(partition),
+            None => topics.push(DescribeLogDirsTopic {
+                name,
+                partitions: vec![partition],
+            }),
+        }
+    }
 
     let results = topics_by_dir.into_iter().map(|(path, topics)| {
         let volume = rustix::fs::statvfs(&path).ok();
@@ -64,12 +96,7 @@ async fn serve(request: DescribeLogDirsRequest, caller: &Caller) -> DescribeLogD
     }
 }
 
-async fn collect_topics(
-    request: DescribeLogDirsRequest,
-    caller: &Caller,
-    directories: &Directories,
-    topics_by_dir: &mut BTreeMap<PathBuf, Vec<DescribeLogDirsTopic>>,
-) {
+async fn collect_replicas(request: DescribeLogDirsRequest, caller: &Caller) -> Vec<Replica> {
     let requested: Option<BTreeMap<Str, BTreeSet<i32>>> = request.topics.map(|topics| {
         topics
             .into_iter()
@@ -77,7 +104,7 @@ async fn collect_topics(
             .collect()
     });
 
-    let image = caller.kafka.cluster.image();
+    let (image, mut replicas) = (caller.kafka.cluster.image(), Vec::new());
     for topic in image.topics() {
         let name = Str::from(&*topic.name);
         let only = requested.as_ref().map(|requested| requested.get(&name));
@@ -86,7 +113,6 @@ async fn collect_topics(
         };
         let is_requested =
             |index: &i32| only.is_none_or(|only| only.is_some_and(|p| p.contains(index)));
-        let mut by_directory: BTreeMap<PathBuf, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
         let placements = (0..)
             .zip(&route.locations)
             .filter(|(index, _)| is_requested(index));
@@ -99,16 +125,15 @@ async fn collect_topics(
                 offset_lag: 0,
                 is_future_key: false,
             };
-            let directory = directories.of_partition(caller.kafka.partitions.log_dir(group));
-            by_directory.entry(directory).or_default().push(partition);
+            replicas.push((
+                name.clone(),
+                partition,
+                caller.kafka.partitions.log_dir(group),
+            ));
             pause().await;
         }
-        for (directory, partitions) in by_directory {
-            let name = name.clone();
-            let topic = DescribeLogDirsTopic { name, partitions };
-            topics_by_dir.entry(directory).or_default().push(topic);
-        }
     }
+    replicas
 }
 
 fn size_of(caller: &Caller, group: thalweg_log::GroupId) -> i64 {
