@@ -9,21 +9,17 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 
 use crate::stopwatch::Stopwatch;
-use crate::{cargo, paths};
+use crate::{cargo, paths, sim};
 
 const TABLE: &str = "docs/internals/bug-bank.md";
 const TABLE_HEADER: &str =
     "| defect | what is wrong | where | seed | runs | found after | failed check |";
 const TABLE_SEPARATOR: &str = "|---|---|---|---|---|---|---|";
 
-/// The Cargo arguments that build the bug bank.
-const BUILD: &str =
-    "build --quiet --profile sim --package thalweg-sim --features defects --bin thalweg-bank";
-
 /// Runs the bug bank. The arguments are defect names, `--seeds N` or `--known`. With `--known`,
 /// each search starts at the seed recorded in the table, and the table is not rewritten.
 pub(crate) fn run(args: &[String]) -> Result<()> {
-    cargo::run(&mut cargo::command(BUILD))?;
+    cargo::run(&mut cargo::command(sim::BUILD))?;
     let started = Stopwatch::start();
 
     let mut child = Command::new(paths::target_dir().join("sim/thalweg-bank"))

@@ -7,6 +7,10 @@ use anyhow::{Context, Result, ensure};
 use crate::stopwatch::Stopwatch;
 use crate::{bug_bank, cargo, paths};
 
+/// The simulator shares one build with the bug bank. Only the bank turns a defect on.
+pub(crate) const BUILD: &str =
+    "build --quiet --profile sim --package thalweg-sim --features defects";
+
 /// Entry point of the command. The arguments go to the simulator, or after `--bank` to the bug
 /// bank.
 pub(crate) fn run(args: &[String]) -> Result<()> {
@@ -16,9 +20,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         return bug_bank::run(rest);
     }
 
-    cargo::run(&mut cargo::command(
-        "build --quiet --profile sim --package thalweg-sim",
-    ))?;
+    cargo::run(&mut cargo::command(BUILD))?;
     let started = Stopwatch::start();
     let status = Command::new(paths::target_dir().join("sim/thalweg-sim"))
         .args(args)
