@@ -19,7 +19,7 @@ pub(crate) fn spawn_local<T: 'static>(future: impl Future<Output = T> + 'static)
 }
 
 /// Runs a task of replication, which never waits for more than one turn of the other tasks.
-pub(crate) fn spawn_urgent(future: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
+pub(crate) fn spawn_urgent<T: 'static>(future: impl Future<Output = T> + 'static) -> JoinHandle<T> {
     let name = type_name_of_val(&future);
     tokio::task::spawn_local(Scheduled::new(future.boxed_local(), Class::Urgent, name))
 }

@@ -192,10 +192,16 @@ async fn serve(
     http.serve().await;
     announce(&services, &data, &http, profile);
     service_manager::report_ready("serving");
-    let failure = tokio::select! {
-        () = stop.wait() => None,
-        reason = lifecycle.failed() => Some(reason),
-    };
+    // This future is polled whenever any task wakes. Polling the signals that often would take 4 %
+    // of a small request's instructions, so a task waits for them.
+    let watched = Rc::clone(lifecycle);
+    let end = spawn_urgent(async move {
+        tokio::select! {
+            () = stop.wait() => None,
+            reason = watched.failed() => Some(reason),
+        }
+    });
+    let failure = end.await?;
 
     lifecycle.set_phase(Phase::Stopping);
     for task in accepting {
