@@ -283,7 +283,7 @@ impl Printer {
                 let shown = RpkRecord::of(origin, record);
                 if !self.warned && shown.is_lossy() {
                     self.warned = true;
-                    out.notice("rpk's format replaces bytes that are not UTF-8: `thalweg consume -o json` keeps them");
+                    out.notice("rpk's format replaces bytes that are not UTF-8: `thalweg consume -o json TOPIC` keeps them");
                 }
                 if matches!(format, RecordFormat::Rpk) {
                     return Ok(out.json(&shown)?);
