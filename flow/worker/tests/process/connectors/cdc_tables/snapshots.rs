@@ -150,7 +150,9 @@ pub(super) fn keys_are_read_in_the_servers_order(stage: &Stage, cases: &[[&str; 
     }
 
     let mut total = stage.total("keyed", ", 'scan.incremental.snapshot.chunk.size' = '1'");
-    let script = || format!("{lenient} BEGIN; {updates} COMMIT; {}", pause(database)).repeat(20);
+    // Each chunk waits for the log, so a writer that is faster than the job would never let it end.
+    let pauses = pause(database).repeat(5);
+    let script = || format!("{lenient} BEGIN; {updates} COMMIT; {pauses}").repeat(20);
     while_writing(database, script, || {
         wait_until("all tables are read", || {
             assert!(total.process.is_running());
