@@ -479,7 +479,10 @@ impl KafkaSource {
             }
             for offset in std::mem::take(&mut decoded.truncations) {
                 let at = entries.partition_point(|(record, _)| record.offset.value() < offset);
-                if let Some(deletions) = self.truncations.follow(&partition, &entries[at].0)? {
+                if let Some(deletions) =
+                    self.truncations
+                        .follow(&partition, &entries[at].0, goes_by_key)?
+                {
                     decoded.insert(offset, deletions);
                 } else if let Some(repairs) = &mut self.repairs {
                     repairs.on_truncation(&partition)?;

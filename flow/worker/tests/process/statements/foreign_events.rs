@@ -116,3 +116,21 @@ fn corrected_rows_and_changed_keys_leave_nothing_behind() {
         }
     }
 }
+
+#[test]
+fn a_truncate_removes_a_row_that_was_inserted_with_a_bad_value() {
+    let cluster = Cluster::start("");
+    cluster.broker.create("plain", 1);
+    let send = |op, before, after| send(&cluster, "plain", op, [before, after]);
+    send("c", None, Some((1, BAD)));
+    send("u", Some((1, BAD)), Some((1, 10)));
+    cluster
+        .psql("CREATE MATERIALIZED VIEW total AS SELECT sum(v) AS v FROM typed.plain")
+        .succeeds();
+    cluster.becomes("SELECT * FROM total", "10\n");
+
+    let truncate = record(r#"{"before": null, "after": null, "op": "t"}"#);
+    cluster.broker.send(batches("plain", 0, [truncate]));
+    send("c", None, Some((2, 1)));
+    cluster.becomes("SELECT * FROM total", "1\n");
+}
