@@ -129,7 +129,7 @@ pub(crate) async fn watch_tables(job: String, plan: Arc<Plan>, home: Cluster, wa
     loop {
         let started = clock::now();
         let found = watch.check(&plan).await;
-        // Somebody who follows a warning should soon see it go.
+        // A warning has to clear soon after the operator has applied its remedy.
         let is_quiet = found.as_ref().is_ok_and(Vec::is_empty);
         let mut pause = warnings.update(&job, found, started);
         if is_quiet {
