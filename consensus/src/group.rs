@@ -662,14 +662,11 @@ impl Group {
 
         let entries = ready.take_entries();
         work.append.extend(entries.iter().map(Entry::from_raft));
-        self.node.mut_store().append(&entries);
+        self.node.mut_store().append(entries);
 
-        let messages = ready.take_messages().into_iter();
-        work.messages
-            .extend(messages.map(|message| self.outgoing(message)));
-        let messages = ready.take_persisted_messages().into_iter();
-        work.messages_after_persist
-            .extend(messages.map(|message| self.outgoing(message)));
+        self.add_outgoing(ready.take_messages(), &mut work.messages);
+        let messages = ready.take_persisted_messages();
+        self.add_outgoing(messages, &mut work.messages_after_persist);
 
         let committed = ready.take_committed_entries();
         self.node.advance_append_async(ready);
@@ -686,9 +683,25 @@ impl Group {
         }
     }
 
+    fn add_outgoing(&self, mut messages: Vec<eraftpb::Message>, all: &mut Vec<Message>) {
+        if messages.is_empty() {
+            return;
+        }
+        for message in &mut messages {
+            self.prepare_response(message);
+        }
+        let messages = messages.into_iter().map(Message);
+        if all.is_empty() {
+            // This reuses the raft crate's allocation.
+            *all = messages.collect();
+        } else {
+            all.extend(messages);
+        }
+    }
+
     /// Caps the commit index in a follower's response, which the raft crate does not need, so that
     /// it implies a durable membership. See [`Self::settled_voters`].
-    fn outgoing(&self, mut message: eraftpb::Message) -> Message {
+    fn prepare_response(&self, message: &mut eraftpb::Message) {
         let is_response = matches!(
             message.msg_type,
             MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse
@@ -700,9 +713,8 @@ impl Group {
                 LogIndex(0)
             };
             message.commit = message.commit.min(durable_commit.0);
-            self.mark_acknowledgement(&mut message);
+            self.mark_acknowledgement(message);
         }
-        Message(message)
     }
 
     pub(crate) fn is_membership_durable(&self) -> bool {

@@ -79,7 +79,7 @@ impl GroupStorage {
     }
 
     /// Adds entries that are being persisted, replacing any conflicting ones.
-    pub(crate) fn append(&mut self, entries: &[eraftpb::Entry]) {
+    pub(crate) fn append(&mut self, entries: Vec<eraftpb::Entry>) {
         let Some(first) = entries.first().map(|entry| LogIndex(entry.index)) else {
             return;
         };
@@ -113,8 +113,8 @@ impl GroupStorage {
                     term,
                 });
             }
-            self.recent.push_back(entry.clone());
             self.last = LogIndex(entry.index);
+            self.recent.push_back(entry);
         }
     }
 

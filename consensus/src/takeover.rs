@@ -18,7 +18,7 @@ impl Group {
     pub fn partners(&self) -> Option<Vec<ReplicaId>> {
         let own = self.config.replica;
         let needs_own = |voters: &[ReplicaId]| voters.len() <= 2 && voters.contains(&own);
-        let members = self.membership();
+        let members = self.members();
         if !needs_own(&members.voters)
             || !(members.voters_outgoing.is_empty() || needs_own(&members.voters_outgoing))
         {
@@ -38,7 +38,7 @@ impl Group {
             }
         }
 
-        let mut partners = [members.voters, members.voters_outgoing].concat();
+        let mut partners = [&members.voters[..], &members.voters_outgoing].concat();
         partners.retain(|&voter| voter != own);
         partners.dedup();
         (!partners.is_empty()).then_some(partners)

@@ -311,7 +311,8 @@ impl Leader {
         if let Some(transfer) = &mut self.transfer {
             transfer.batches_left -= batches;
         }
-        for pending in self.pending.drain(..batches).collect::<Vec<_>>() {
+        for _ in 0..batches {
+            let pending = self.pending.pop_front().expect("the batch was pending");
             if let Some((ticket, until)) = pending.waiting {
                 let header = pending.batch.header();
                 // A transaction could otherwise be committed without some of its records.

@@ -58,10 +58,13 @@ impl<D: Disk> Shard<D> {
             }
 
             let done = take_until(&mut leader.until_committed, mark);
-            let needs_min_isr = |waiter: &AckWaiter| needed.is_some() && waiter.needs_min_isr;
-            let (waiting, done) = done.into_iter().partition(needs_min_isr);
-            leader.min_isr.commit(below_min_isr, waiting);
-            self.effects.extend(completions(done, log_start));
+            if needed.is_some() {
+                let (waiting, done): (_, Vec<_>) = done.partition(|waiter| waiter.needs_min_isr);
+                leader.min_isr.commit(below_min_isr, waiting);
+                self.effects.extend(completions(done, log_start));
+            } else {
+                self.effects.extend(completions(done, log_start));
+            }
         }
 
         let after = ReadableEnds::of(replica);
@@ -297,13 +300,12 @@ fn stable_change(before: ReadableEnds, after: ReadableEnds) -> StableChange {
     }
 }
 
-fn take_until(queue: &mut VecDeque<AckWaiter>, mark: Offset) -> Vec<AckWaiter> {
-    let done = queue.partition_point(|waiting| waiting.end <= mark);
-    queue.drain(..done).collect()
+fn take_until(queue: &mut VecDeque<AckWaiter>, mark: Offset) -> impl Iterator<Item = AckWaiter> {
+    std::iter::from_fn(move || queue.pop_front_if(|waiting| waiting.end <= mark))
 }
 
 pub(crate) fn completions<D: Disk>(
-    done: Vec<AckWaiter>,
+    done: impl IntoIterator<Item = AckWaiter>,
     log_start: Offset,
 ) -> impl Iterator<Item = Effect<D>> {
     done.into_iter().map(move |waiting| Effect::Complete {

@@ -205,7 +205,7 @@ impl<D: Disk> Shard<D> {
             )),
             None => Effect::Notice("this node can write again".to_owned()),
         });
-        for group in self.schedule.replicated().copied().collect::<Vec<_>>() {
+        for group in self.schedule.replicated().collect::<Vec<_>>() {
             self.wake_group(group);
         }
     }

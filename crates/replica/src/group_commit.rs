@@ -558,7 +558,7 @@ impl<D: Disk> Shard<D> {
             hard_state,
             append,
             messages,
-            messages_after_persist,
+            mut messages_after_persist,
             committed,
             membership: _,
             reads,
@@ -587,20 +587,17 @@ impl<D: Disk> Shard<D> {
             replica.queue_entry(entry);
         }
 
-        match ready {
-            Some(ready) if defect::is_on(Defect::PromisesBeforePersist) => {
-                let unwritten = Unwritten::Ready(ready, Vec::new());
-                replica.unwritten.push_back(unwritten);
-                self.send_all(group, [messages, messages_after_persist].concat());
-            }
-            Some(ready) => {
-                let unwritten = Unwritten::Ready(ready, messages_after_persist);
-                replica.unwritten.push_back(unwritten);
-                self.send_all(group, messages);
-            }
-            // No write is pending that the messages would have to wait for.
-            None => self.send_all(group, [messages, messages_after_persist].concat()),
+        // Without `ready`, no write is pending that the messages would have to wait for.
+        if let Some(ready) = ready {
+            let held_back = if defect::is_on(Defect::PromisesBeforePersist) {
+                Vec::new()
+            } else {
+                std::mem::take(&mut messages_after_persist)
+            };
+            (replica.unwritten).push_back(Unwritten::Ready(ready, held_back));
         }
+        self.send_all(group, messages);
+        self.send_all(group, messages_after_persist);
 
         self.on_role_change(group);
         if let Some(index) = committed {

@@ -66,7 +66,7 @@ impl<D: Disk> Shard<D> {
     /// Transfers leadership of all replicated partitions led here. Returns how many have a
     /// successor.
     pub fn transfer_all_leaderships(&mut self, now: Now) -> usize {
-        let shared: Vec<_> = self.schedule.replicated().copied().collect();
+        let shared: Vec<_> = self.schedule.replicated().collect();
         let started = shared
             .into_iter()
             .filter(|&group| self.transfer_leadership(group, None, now));
@@ -77,7 +77,7 @@ impl<D: Disk> Shard<D> {
     #[must_use]
     pub fn leader_transfer_count(&self) -> usize {
         let shared = self.schedule.replicated();
-        let replicas = shared.filter_map(|group| self.replicas.get(group));
+        let replicas = shared.filter_map(|group| self.replicas.get(&group));
         replicas
             .filter(|replica| matches!(&replica.role, Role::Leader(leader) if leader.transfer.is_some()))
             .count()

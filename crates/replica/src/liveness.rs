@@ -223,15 +223,11 @@ impl<D: Disk> Shard<D> {
 
     /// The groups that have a replica on a node.
     pub(crate) fn shared_with(&self, node: BrokerId) -> Vec<GroupId> {
-        let is_on_node = |group: &&GroupId| {
+        let is_on_node = |group: &GroupId| {
             let replica = self.replicas.get(group);
             replica.is_some_and(|replica| replica.peers.values().any(|&at| at == node))
         };
-        self.schedule
-            .replicated()
-            .filter(is_on_node)
-            .copied()
-            .collect()
+        self.schedule.replicated().filter(is_on_node).collect()
     }
 
     fn mark_node_down(&mut self, node: BrokerId, now: Now) {

@@ -144,7 +144,7 @@ impl<D: Disk> Shard<D> {
     /// Whether a replica of the partition is here.
     #[must_use]
     pub fn has_replica(&self, partition: TopicPartition) -> bool {
-        self.by_partition.contains_key(&partition)
+        self.by_partition.get(&partition).is_some()
     }
 
     #[doc(hidden)]

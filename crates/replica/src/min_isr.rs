@@ -73,7 +73,7 @@ impl<D: Disk> Shard<D> {
             min_isr.under_replicated.is_empty() || waiter.end <= min_isr.replicated_end
         };
         let done = min_isr.waiting.partition_point(is_done);
-        let done = min_isr.waiting.drain(..done).collect();
+        let done = min_isr.waiting.drain(..done);
         self.effects.extend(completions(done, log_start));
 
         if needed.is_some_and(|needed| leader.in_sync.replicas.len() < needed) {

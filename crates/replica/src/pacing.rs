@@ -1,19 +1,17 @@
 //! Sends the commit indexes that no append has carried, for all partitions together (ADR 0075).
 
-use std::collections::BTreeSet;
-
-use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
 use thalweg_model::{Now, Tick};
 
 use crate::Shard;
+use crate::group_set::GroupSet;
 use crate::limits::COMMIT_DELAY_MS;
 use crate::partition::Replica;
 
 /// The leaders that may have a commit index to send.
 #[derive(Debug, Default)]
 pub(crate) struct Pacing {
-    owing: BTreeSet<GroupId>,
+    owing: GroupSet,
     deadline: Option<Tick>,
     /// See [`Shard::replicate_eagerly`].
     is_eager: bool,
@@ -52,7 +50,7 @@ impl<D: Disk> Shard<D> {
         if self.pacing.deadline.take_if(|at| *at <= now.tick).is_none() || self.failed.is_some() {
             return;
         }
-        for group in std::mem::take(&mut self.pacing.owing) {
+        for group in std::mem::take(&mut self.pacing.owing).iter() {
             let owes_commit = |replica: &Replica<D>| replica.group.owes_commit();
             if self.replicas.get(&group).is_some_and(owes_commit)
                 && !self.quiesce_after_commit(group, now)

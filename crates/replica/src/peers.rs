@@ -12,6 +12,7 @@ use thalweg_model::{BrokerId, LogIndex, Now, TopicPartition};
 
 use crate::limits::{RAFT_TICK_MS, READ_BACK_BYTES_MAX};
 use crate::message::PeerMessage;
+use crate::partition::Replica;
 use crate::segment_copy::{CatchUpRead, CopyJob};
 use crate::snapshot::is_snapshot_valid;
 use crate::validate::InvalidEntry;
@@ -185,7 +186,7 @@ impl<D: Disk> Shard<D> {
         self.catch_up_limiter.next_tick();
         self.schedule.age_campaigns();
 
-        for group in self.schedule.awake().copied().collect::<Vec<_>>() {
+        for group in self.schedule.awake().collect::<Vec<_>>() {
             if !self.waits_for_campaigns(group)
                 && let Some(replica) = self.replicas.get_mut(&group)
             {
@@ -218,23 +219,19 @@ impl<D: Disk> Shard<D> {
     }
 
     pub(crate) fn send_all(&mut self, group: GroupId, messages: Vec<Message>) {
-        for message in messages {
-            self.send(group, PeerMessage::Raft(message));
+        if !messages.is_empty()
+            && let Some(replica) = self.replicas.get(&group)
+        {
+            for message in messages {
+                replica.send(PeerMessage::Raft(message), &mut self.effects);
+            }
         }
     }
 
     /// Sends a message to its receiver's node.
     pub(crate) fn send(&mut self, group: GroupId, message: PeerMessage) {
-        let Some(replica) = self.replicas.get(&group) else {
-            return;
-        };
-        if let Some(&to) = replica.peers.get(&message.to()) {
-            let partition = replica.spec.topic_partition();
-            self.effects.push(Effect::Send {
-                to,
-                partition,
-                message,
-            });
+        if let Some(replica) = self.replicas.get(&group) {
+            replica.send(message, &mut self.effects);
         }
     }
 
@@ -320,6 +317,20 @@ impl<D: Disk> Shard<D> {
                     self.discard_damaged_tail(group, index);
                 }
             }
+        }
+    }
+}
+
+impl<D: Disk> Replica<D> {
+    /// Adds the effect that sends a message, if the receiver's node is known.
+    #[inline]
+    pub(crate) fn send(&self, message: PeerMessage, effects: &mut Vec<Effect<D>>) {
+        if let Some(&to) = self.peers.get(&message.to()) {
+            effects.push(Effect::Send {
+                to,
+                partition: self.spec.topic_partition(),
+                message,
+            });
         }
     }
 }

@@ -99,19 +99,18 @@ impl<D: Disk> Shard<D> {
     fn announce_quiescence(&mut self, group: GroupId) {
         let replica = self.replicas.get_mut(&group).expect("the caller found it");
         replica.group.note_quiescence();
-        let members = replica.group.membership();
+        let members = replica.group.members();
         let (from, term) = (replica.spec.replica, replica.group.term());
         let last = replica.group.last_index();
-        let others = members.voters.into_iter().chain(members.learners);
-        let others: Vec<_> = others.filter(|&id| id != from).collect();
-        for to in others {
+        let others = members.voters.iter().chain(&members.learners);
+        for &to in others.filter(|&&id| id != from) {
             let message = Rest {
                 from,
                 to,
                 term,
                 last,
             };
-            self.send(group, PeerMessage::Rest(message));
+            replica.send(PeerMessage::Rest(message), &mut self.effects);
         }
 
         self.quiesce(group);

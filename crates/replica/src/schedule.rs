@@ -1,19 +1,20 @@
 //! Which Raft groups are ticked, and when the next tick and the scheduled campaigns are due.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use thalweg_log::GroupId;
 use thalweg_model::Tick;
 
+use crate::group_set::GroupSet;
 use crate::limits::{CAMPAIGN_TICKS_MAX, CAMPAIGNS_MAX};
 
 /// The timers of a shard's Raft groups.
 #[derive(Debug)]
 pub(crate) struct RaftSchedule {
     /// Groups with other members.
-    replicated: BTreeSet<GroupId>,
+    replicated: GroupSet,
     /// The replicated groups that are not quiesced.
-    awake: BTreeSet<GroupId>,
+    awake: GroupSet,
     /// Scheduled campaigns by time, with the number of earlier attempts.
     campaigns: BTreeMap<(Tick, GroupId), u32>,
     /// The same for internal topics, which never wait for their turn.
@@ -29,8 +30,8 @@ pub(crate) struct RaftSchedule {
 impl Default for RaftSchedule {
     fn default() -> Self {
         Self {
-            replicated: BTreeSet::new(),
-            awake: BTreeSet::new(),
+            replicated: GroupSet::default(),
+            awake: GroupSet::default(),
             campaigns: BTreeMap::new(),
             urgent_campaigns: BTreeMap::new(),
             running: BTreeMap::new(),
@@ -47,17 +48,17 @@ impl RaftSchedule {
     }
 
     pub(crate) fn is_replicated(&self, group: GroupId) -> bool {
-        self.replicated.contains(&group)
+        self.replicated.contains(group)
     }
 
-    pub(crate) fn replicated(&self) -> impl Iterator<Item = &GroupId> {
+    pub(crate) fn replicated(&self) -> impl Iterator<Item = GroupId> {
         self.replicated.iter()
     }
 
     /// Stops ticking a removed group. Its campaigns stay until they are due, and then do nothing.
     pub(crate) fn remove(&mut self, group: GroupId) {
-        self.replicated.remove(&group);
-        self.awake.remove(&group);
+        self.replicated.remove(group);
+        self.awake.remove(group);
     }
 
     pub(crate) fn wake(&mut self, group: GroupId) {
@@ -69,10 +70,10 @@ impl RaftSchedule {
     }
 
     pub(crate) fn quiesce(&mut self, group: GroupId) {
-        self.awake.remove(&group);
+        self.awake.remove(group);
     }
 
-    pub(crate) fn awake(&self) -> impl Iterator<Item = &GroupId> {
+    pub(crate) fn awake(&self) -> impl Iterator<Item = GroupId> {
         self.awake.iter()
     }
 

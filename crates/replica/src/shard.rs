@@ -22,12 +22,13 @@ use crate::directories::{Directories, RemovedLog};
 use crate::disk_health::DiskHealth;
 use crate::early_messages::EarlyMessages;
 use crate::group_commit::GroupCommit;
-use crate::limits::{LAG_MS_MAX, WAITERS_MAX};
+use crate::limits::{EFFECTS_RESERVED_MAX, LAG_MS_MAX, WAITERS_MAX};
 use crate::liveness::Links;
 use crate::many_partitions::BufferLimits;
 use crate::membership::ChangeLease;
 use crate::pacing::Pacing;
 use crate::partition::{PartitionSpec, Replica, Role, Unwritten};
+use crate::partition_groups::PartitionGroups;
 use crate::producer_limit::ProducerLimit;
 use crate::replicas::Replicas;
 use crate::rollback::Holds;
@@ -64,7 +65,7 @@ pub struct Shard<D: Disk> {
     pub(crate) journal: Journal<D>,
     pub(crate) manifest: Manifest<D>,
     pub(crate) replicas: Replicas<D>,
-    pub(crate) by_partition: BTreeMap<TopicPartition, GroupId>,
+    pub(crate) by_partition: PartitionGroups,
     pub(crate) next_group: GroupId,
     pub(crate) damaged: BTreeMap<(TopicPartition, ReplicaId), DamagedReplica>,
     pub(crate) schedule: RaftSchedule,
@@ -119,7 +120,7 @@ impl<D: Disk> Shard<D> {
             journal,
             manifest,
             replicas: Replicas::default(),
-            by_partition: BTreeMap::new(),
+            by_partition: PartitionGroups::default(),
             next_group: GroupId(0),
             damaged: BTreeMap::new(),
             schedule: RaftSchedule::default(),
@@ -159,7 +160,12 @@ impl<D: Disk> Shard<D> {
     pub fn take_effects(&mut self) -> Vec<Effect<D>> {
         // Any call since the last one may have met a damaged index.
         self.rebuild_files();
-        std::mem::take(&mut self.effects)
+        if self.effects.is_empty() {
+            return Vec::new();
+        }
+        // The next turn probably has as many, and growing step by step would copy them twice.
+        let next = Vec::with_capacity(self.effects.len().min(EFFECTS_RESERVED_MAX));
+        std::mem::replace(&mut self.effects, next)
     }
 
     /// Adds a new partition, or configures a recovered one once its topic is known. Returns its

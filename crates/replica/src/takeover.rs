@@ -37,14 +37,14 @@ impl<D: Disk> Shard<D> {
     /// The paired replicas whose groups are not idle.
     pub fn paired_replicas(&self) -> impl Iterator<Item = PairedReplica> {
         self.schedule.awake().filter_map(|group| {
-            let replica = self.replicas.get(group)?;
+            let replica = self.replicas.get(&group)?;
             let raft = &replica.group;
             if !replica.is_configured || replica.is_stalled() || raft.is_taking_over() {
                 return None;
             }
             let partners = raft.partners()?;
             Some(PairedReplica {
-                group: *group,
+                group,
                 partition: replica.spec.topic_partition(),
                 replica: replica.spec.replica,
                 is_partner_down: partners.iter().any(|&id| {
