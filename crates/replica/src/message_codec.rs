@@ -71,11 +71,19 @@ impl PeerMessage {
     ///
     /// # Errors
     /// The bytes are malformed, or the message is inconsistent.
-    pub fn decode(
-        head: &Bytes,
+    pub fn decode(head: &Bytes, body: Bytes) -> Result<(TopicPartition, Self), PeerMessageError> {
+        Self::decode_slice(head, body)
+    }
+
+    /// As [`Self::decode`], with a head that is still in the receive buffer.
+    ///
+    /// # Errors
+    /// As [`Self::decode`].
+    #[doc(hidden)]
+    pub fn decode_slice(
+        mut rest: &[u8],
         mut body: Bytes,
     ) -> Result<(TopicPartition, Self), PeerMessageError> {
-        let mut rest = head.clone();
         let mut topic = [0; 16];
         rest.try_copy_to_slice(&mut topic)
             .map_err(|_short| Malformed)?;
@@ -86,10 +94,7 @@ impl PeerMessage {
 
         let kind = rest.try_get_u8().map_err(|_short| Malformed)?;
         let message = if kind == RAFT {
-            let mut head = &rest[..];
-            let message = Message::decode(&mut head, &mut body)?;
-            rest = rest.slice(rest.len() - head.len()..);
-            Self::Raft(message)
+            Self::Raft(Message::decode(&mut rest, &mut body)?)
         } else {
             decode_non_raft(kind, &mut rest, &mut body).ok_or(Malformed)?
         };
@@ -107,7 +112,7 @@ fn put_route(head: &mut Vec<u8>, from: ReplicaId, to: ReplicaId) {
     head.put_u64(to.0);
 }
 
-fn decode_non_raft(kind: u8, rest: &mut Bytes, body: &mut Bytes) -> Option<PeerMessage> {
+fn decode_non_raft(kind: u8, rest: &mut &[u8], body: &mut Bytes) -> Option<PeerMessage> {
     let from = ReplicaId(rest.try_get_u64().ok()?);
     let to = ReplicaId(rest.try_get_u64().ok()?);
     if kind == QUIESCE {
@@ -119,7 +124,9 @@ fn decode_non_raft(kind: u8, rest: &mut Bytes, body: &mut Bytes) -> Option<PeerM
         }));
     }
 
-    let place = FilePosition::decode(rest)?;
+    let mut copy = Bytes::copy_from_slice(rest);
+    let place = FilePosition::decode(&mut copy)?;
+    *rest = &rest[rest.len() - copy.len()..];
     match kind {
         FILE_REQUEST => Some(PeerMessage::FileRequest(FileRequest { from, to, place })),
         FILE_PART => Some(PeerMessage::FilePart(FilePart {

@@ -9,6 +9,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use crc_fast::{CrcAlgorithm, Digest};
+use thalweg_log::crc32c;
 use thalweg_model::TopicPartition;
 use thalweg_replica::{PeerMessage, PeerMessageError};
 
@@ -39,9 +40,6 @@ pub enum FrameError {
 }
 
 const FIXED_BYTES: usize = 16;
-
-/// The head of a Raft message with up to four entries.
-const USUAL_HEAD_BYTES: usize = 160;
 
 /// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,10 +83,11 @@ impl Outgoing {
     /// A message for a replica of a partition.
     #[must_use]
     pub fn for_replica(partition: TopicPartition, message: &PeerMessage) -> Self {
-        let (mut head, mut body) = (Vec::with_capacity(USUAL_HEAD_BYTES), Vec::new());
-        head.resize(FIXED_BYTES, 0);
-        message.encode(partition, &mut head, &mut body);
-        Self::seal(Kind::Replica, head, Bytes::new(), body)
+        let mut frame = ReplicaFrame::default();
+        let bytes = frame.encode(partition, message);
+        let pieces = std::iter::once(frame.head.into()).chain(frame.body);
+        let pieces = pieces.collect();
+        Self { pieces, bytes }
     }
 
     /// A message that gets no response.
@@ -96,7 +95,7 @@ impl Outgoing {
     pub fn notification(subject: Subject, payload: Bytes) -> Self {
         let mut head = vec![0; FIXED_BYTES];
         head.put_u16(subject.0);
-        Self::seal(Kind::Tell, head, payload, Vec::new())
+        Self::seal(Kind::Tell, head, payload)
     }
 
     #[doc(hidden)]
@@ -110,7 +109,7 @@ impl Outgoing {
         let mut head = vec![0; FIXED_BYTES];
         head.put_u16(subject.0);
         head.put_u64(id);
-        Self::seal(Kind::Ask, head, payload, Vec::new())
+        Self::seal(Kind::Ask, head, payload)
     }
 
     #[doc(hidden)]
@@ -124,28 +123,56 @@ impl Outgoing {
         let mut head = vec![0; FIXED_BYTES];
         head.put_u64(id);
         head.put_u8(u8::from(payload.is_some()));
-        Self::seal(Kind::Answer, head, payload.unwrap_or_default(), Vec::new())
+        Self::seal(Kind::Answer, head, payload.unwrap_or_default())
     }
 
-    fn seal(kind: Kind, mut head: Vec<u8>, payload: Bytes, body: Vec<Bytes>) -> Self {
-        let length = |bytes: usize| u32::try_from(bytes).expect("a message is below 4 GiB");
-        let body_bytes: usize = body.iter().map(Bytes::len).sum();
-        let head_bytes = head.len() - FIXED_BYTES + payload.len();
-        head[4] = kind.code();
-        head[8..12].copy_from_slice(&length(head_bytes).to_be_bytes());
-        head[12..16].copy_from_slice(&length(body_bytes).to_be_bytes());
-        let sum = checksum(&head[4..], &payload);
-        head[..4].copy_from_slice(&sum.to_be_bytes());
-        let bytes = head.len() + payload.len() + body_bytes;
-        let mut pieces = Vec::with_capacity(2 + body.len());
-        pieces.push(Bytes::from(head));
+    fn seal(kind: Kind, mut head: Vec<u8>, payload: Bytes) -> Self {
+        let bytes = fill_fixed_part(kind, &mut head, &payload, 0);
+        let mut pieces = vec![Bytes::from(head)];
         pieces.extend((!payload.is_empty()).then_some(payload));
-        pieces.extend(body);
         Self { pieces, bytes }
     }
 }
 
+/// The frame of a message for a replica, in buffers that the next message reuses.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct ReplicaFrame {
+    /// The fixed part and the head.
+    pub head: Vec<u8>,
+    /// The pieces of the body.
+    pub body: Vec<Bytes>,
+}
+
+impl ReplicaFrame {
+    /// Replaces the content with a message, and returns the length of its frame.
+    pub fn encode(&mut self, partition: TopicPartition, message: &PeerMessage) -> usize {
+        self.head.clear();
+        self.body.clear();
+        self.head.resize(FIXED_BYTES, 0);
+        message.encode(partition, &mut self.head, &mut self.body);
+        let body_bytes = self.body.iter().map(Bytes::len).sum();
+        fill_fixed_part(Kind::Replica, &mut self.head, &[], body_bytes)
+    }
+}
+
+/// Fills in the start of `head`, which `payload` continues. Returns the length of the frame.
+fn fill_fixed_part(kind: Kind, head: &mut [u8], payload: &[u8], body_bytes: usize) -> usize {
+    let length = |bytes: usize| u32::try_from(bytes).expect("a message is below 4 GiB");
+    let head_bytes = head.len() - FIXED_BYTES + payload.len();
+    head[4] = kind.code();
+    head[8..12].copy_from_slice(&length(head_bytes).to_be_bytes());
+    head[12..16].copy_from_slice(&length(body_bytes).to_be_bytes());
+    let sum = checksum(&head[4..], payload);
+    head[..4].copy_from_slice(&sum.to_be_bytes());
+    FIXED_BYTES + head_bytes + body_bytes
+}
+
 fn checksum(head: &[u8], payload: &[u8]) -> u32 {
+    // Setting up a digest takes longer than summing the head of a Raft message.
+    if payload.is_empty() {
+        return crc32c(head);
+    }
     let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
     digest.update(head);
     digest.update(payload);
@@ -176,18 +203,65 @@ pub enum FrameContent {
     Answer(u64, Option<Bytes>),
 }
 
-impl Frame {
-    /// Takes the first frame from the buffer, or returns how many bytes are missing.
+/// A received frame. One for a replica is decoded at once, so that its head is never copied.
+#[doc(hidden)]
+#[derive(Debug, PartialEq)]
+pub enum Incoming {
+    /// A message for a replica, and the length of its frame without the fixed part.
+    Replica(TopicPartition, PeerMessage, usize),
+    /// A frame of any other kind.
+    Other(Frame),
+}
+
+impl Incoming {
+    /// As [`Frame::take`].
     ///
     /// # Errors
-    /// The frame is damaged or longer than `bytes_max`, so the next one cannot be located.
-    ///
-    /// # Panics
-    /// Never: 32 bits fit an address.
+    /// As [`Frame::take`], or the message for a replica is malformed.
     pub fn take(
         buffer: &mut BytesMut,
         bytes_max: usize,
     ) -> Result<Result<Self, usize>, FrameError> {
+        let extent = match Extent::of_first(buffer, bytes_max)? {
+            Ok(extent) => extent,
+            Err(missing) => return Ok(Err(missing)),
+        };
+        let (partition, message) = if extent.kind != Kind::Replica {
+            return Ok(Ok(Self::Other(extent.take(buffer))));
+        } else if extent.end <= COPIED_BYTES_MAX {
+            let body = Bytes::copy_from_slice(&buffer[extent.head_end..extent.end]);
+            let decoded = PeerMessage::decode_slice(&buffer[FIXED_BYTES..extent.head_end], body);
+            buffer.advance(extent.end);
+            decoded?
+        } else {
+            let frame = extent.take(buffer);
+            PeerMessage::decode(&frame.head, frame.body)?
+        };
+        let bytes = extent.end - FIXED_BYTES;
+        Ok(Ok(Self::Replica(partition, message, bytes)))
+    }
+
+    /// The length of its frame without the fixed part.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Replica(_, _, bytes) => *bytes,
+            Self::Other(frame) => frame.head.len() + frame.body.len(),
+        }
+    }
+}
+
+/// The kind of an intact frame at the start of a buffer, and where its parts end.
+#[derive(Clone, Copy)]
+struct Extent {
+    kind: Kind,
+    head_end: usize,
+    end: usize,
+}
+
+impl Extent {
+    /// Checks the first frame of a buffer, or returns how many of its bytes are missing.
+    fn of_first(buffer: &[u8], bytes_max: usize) -> Result<Result<Self, usize>, FrameError> {
         let buffered = buffer.len();
         let Some((fixed, _)) = buffer.split_first_chunk::<FIXED_BYTES>() else {
             return Ok(Err(FIXED_BYTES - buffered));
@@ -197,36 +271,50 @@ impl Frame {
         let sum = fields.get_u32();
         let kind = fields.get_u32();
         let length = |bytes: u32| usize::try_from(bytes).expect("32 bits fit an address");
-        let (head, body) = (length(fields.get_u32()), length(fields.get_u32()));
-        let total = FIXED_BYTES.saturating_add(head).saturating_add(body);
+        let head_end = FIXED_BYTES.saturating_add(length(fields.get_u32()));
+        let end = head_end.saturating_add(length(fields.get_u32()));
         let kind = u8::try_from(kind >> 24)
             .ok()
             .filter(|_| kind & 0xff_ffff == 0);
-        let kind = kind
-            .and_then(Kind::from_code)
-            .filter(|_| total <= bytes_max);
+        let kind = kind.and_then(Kind::from_code).filter(|_| end <= bytes_max);
         let kind = kind.ok_or(FrameError::Impossible)?;
-        if buffered < total {
-            return Ok(Err(total - buffered));
+        if buffered < end {
+            return Ok(Err(end - buffered));
         }
-
-        let end = FIXED_BYTES + head;
-        if checksum(&buffer[4..end], &[]) != sum {
+        if checksum(&buffer[4..head_end], &[]) != sum {
             return Err(FrameError::Checksum);
         }
-
-        let frame = if total <= COPIED_BYTES_MAX {
-            let copied = Bytes::copy_from_slice(&buffer[FIXED_BYTES..total]);
-            buffer.advance(total);
-            copied
-        } else {
-            buffer.split_to(total).freeze().slice(FIXED_BYTES..)
-        };
         Ok(Ok(Self {
             kind,
-            head: frame.slice(..head),
-            body: frame.slice(head..),
+            head_end,
+            end,
         }))
+    }
+
+    fn take(self, buffer: &mut BytesMut) -> Frame {
+        let mut head = if self.end <= COPIED_BYTES_MAX {
+            let copied = Bytes::copy_from_slice(&buffer[FIXED_BYTES..self.end]);
+            buffer.advance(self.end);
+            copied
+        } else {
+            buffer.split_to(self.end).freeze().slice(FIXED_BYTES..)
+        };
+        let body = head.split_off(self.head_end - FIXED_BYTES);
+        let kind = self.kind;
+        Frame { kind, head, body }
+    }
+}
+
+impl Frame {
+    /// Takes the first frame from the buffer, or returns how many bytes are missing.
+    ///
+    /// # Errors
+    /// The frame is damaged or longer than `bytes_max`, so the next one cannot be located.
+    pub fn take(
+        buffer: &mut BytesMut,
+        bytes_max: usize,
+    ) -> Result<Result<Self, usize>, FrameError> {
+        Ok(Extent::of_first(buffer, bytes_max)?.map(|extent| extent.take(buffer)))
     }
 
     /// Decodes the frame.

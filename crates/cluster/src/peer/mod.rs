@@ -8,6 +8,8 @@ mod identity;
 
 pub use addresses::Addresses;
 pub use frame::{Frame, FrameContent, FrameError, Kind, Outgoing, Subject};
+#[doc(hidden)]
+pub use frame::{Incoming, ReplicaFrame};
 pub use hello::{ConnectionClass, HELLO_BYTES_MAX, Hello, HelloError, MAGIC, Offer, Purpose};
 pub use identity::{ClusterName, Identity, Mismatch};
 

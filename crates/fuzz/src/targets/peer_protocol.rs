@@ -9,7 +9,8 @@ use thalweg_cluster::message::{
     Refused, Seeking, read,
 };
 use thalweg_cluster::peer::{
-    ClusterName, ConnectionClass, Frame, FrameContent, Hello, Identity, Outgoing, Purpose, Subject,
+    ClusterName, ConnectionClass, Frame, FrameContent, Hello, Identity, Incoming, Outgoing,
+    Purpose, Subject,
 };
 use thalweg_model::{BrokerId, Uuid};
 
@@ -214,11 +215,19 @@ fn check(input: &[u8]) {
 }
 
 fn check_frames(bytes: &[u8]) {
-    let mut buffer = BytesMut::from(bytes);
+    let (mut buffer, mut copy) = (BytesMut::from(bytes), BytesMut::from(bytes));
     while let Ok(Ok(frame)) =
         with_default_limit(bytes, || Frame::take(&mut buffer, FRAME_BYTES_MAX))
     {
-        let Ok(received) = frame.read() else {
+        let incoming = Incoming::take(&mut copy, FRAME_BYTES_MAX);
+        let content = incoming.and_then(|it| match it.expect("the frame is complete") {
+            Incoming::Replica(partition, message, _) => {
+                Ok(FrameContent::Replica(partition, Box::new(message)))
+            }
+            Incoming::Other(other) => other.read(),
+        });
+        assert_eq!(content, frame.read(), "both ways to read a frame agree");
+        let Ok(received) = content else {
             return;
         };
         let again = match received.clone() {
