@@ -7,16 +7,16 @@ use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 
-use thalweg_cluster::peer::{ConnectionClass, Frame, Purpose};
-use tokio::io::split;
-use tokio::sync::Semaphore;
-use tokio::sync::mpsc::unbounded_channel;
+use thalweg_cluster::peer::{ConnectionClass, Incoming, Purpose};
+use tokio::io::{ReadHalf, split};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::yield_now;
 
 use super::frame::Frames;
 use super::outbox::Outbox;
 use super::stream::ByteStream;
-use crate::limits::{PEER_READ_AHEAD_BYTES, PEER_TURN_BYTES};
+use crate::limits::{PEER_READ_AHEAD_BYTES, PEER_READ_BYTES, PEER_TURN_BYTES};
 use crate::net::threads::{NetworkThread, Threads};
 
 /// A connection that has completed its handshake.
@@ -40,9 +40,14 @@ impl YieldBudget {
     }
 }
 
-fn weight(frame: &Frame) -> usize {
-    frame.head.len() + frame.body.len() + size_of::<Frame>()
+fn weight(incoming: &Incoming) -> usize {
+    incoming.bytes() + size_of::<Incoming>()
 }
+
+type Reader = Frames<ReadHalf<Box<dyn ByteStream>>>;
+
+/// Frames that a network thread passes to the shard thread together, and their share of the limit.
+type Handover = io::Result<(Vec<Incoming>, OwnedSemaphorePermit)>;
 
 impl Duplex {
     /// Sends the outbox and passes each received frame to `handler`, until either fails. The
@@ -51,57 +56,39 @@ impl Duplex {
         self,
         threads: &Threads,
         purpose: Purpose,
-        mut handler: impl FnMut(Frame) -> io::Result<()>,
+        handler: impl FnMut(Incoming) -> io::Result<()>,
     ) -> io::Error {
         let is_bulk = purpose == Purpose::Lane(ConnectionClass::Bulk);
         let Err(error) = match is_bulk.then(|| threads.choose()).flatten() {
             Some(thread) => self.run_on(thread, handler).await,
-            None => self.pump(|frame| std::future::ready(handler(frame))).await,
+            None => self.pump(|frames| handle_each(frames, handler)).await,
         };
         error
     }
 
-    async fn pump<F: Future<Output = io::Result<()>>>(
+    async fn pump<F: Future<Output = io::Result<Infallible>>>(
         self,
-        mut handler: impl FnMut(Frame) -> F,
+        receive: impl FnOnce(Reader) -> F,
     ) -> io::Result<Infallible> {
         let (read, write) = split(self.stream);
-        let mut frames = Frames::new(read, self.frame_bytes_max);
-        let receive = async {
-            let mut budget = YieldBudget::default();
-            loop {
-                let frame = frames.next().await?;
-                let bytes = weight(&frame);
-                handler(frame).await?;
-                budget.spend(bytes).await;
-            }
-        };
         tokio::select! {
             ended = self.outbox.write_to(write) => ended,
-            ended = receive => ended,
+            ended = receive(Frames::new(read, self.frame_bytes_max)) => ended,
         }
     }
 
     async fn run_on(
         self,
         thread: &NetworkThread,
-        mut handler: impl FnMut(Frame) -> io::Result<()>,
+        mut handler: impl FnMut(Incoming) -> io::Result<()>,
     ) -> io::Result<Infallible> {
         let (sender, mut received) = unbounded_channel();
+        let forwarding = sender.clone();
         thread.spawn(async move {
-            let credits = Arc::new(Semaphore::new(PEER_READ_AHEAD_BYTES));
-            let forward = |frame: Frame| {
-                let (credits, sender) = (Arc::clone(&credits), &sender);
-                async move {
-                    let bytes = u32::try_from(weight(&frame).min(PEER_READ_AHEAD_BYTES));
-                    let credit = credits.acquire_many_owned(bytes.map_err(io::Error::other)?);
-                    let credit = credit.await.map_err(io::Error::other)?;
-                    let sent = sender.send(Ok((frame, credit)));
-                    sent.map_err(|_closed| io::ErrorKind::ConnectionAborted.into())
-                }
-            };
             tokio::select! {
-                Err(error) = self.pump(forward) => drop(sender.send(Err(error))),
+                Err(error) = self.pump(|frames| forward(frames, forwarding)) => {
+                    drop(sender.send(Err(error)));
+                }
                 () = sender.closed() => {}
             }
         });
@@ -109,11 +96,47 @@ impl Duplex {
         let mut budget = YieldBudget::default();
         loop {
             let next = received.recv().await;
-            let (frame, credit) = next.ok_or(io::ErrorKind::ConnectionAborted)??;
-            let bytes = weight(&frame);
-            handler(frame)?;
+            let (frames, credit) = next.ok_or(io::ErrorKind::ConnectionAborted)??;
+            let bytes = credit.num_permits();
+            frames.into_iter().try_for_each(&mut handler)?;
             drop(credit);
             budget.spend(bytes).await;
         }
+    }
+}
+
+async fn handle_each(
+    mut frames: Reader,
+    mut handler: impl FnMut(Incoming) -> io::Result<()>,
+) -> io::Result<Infallible> {
+    let mut budget = YieldBudget::default();
+    loop {
+        let incoming = frames.next().await?;
+        let bytes = weight(&incoming);
+        handler(incoming)?;
+        budget.spend(bytes).await;
+    }
+}
+
+/// Passes on the frames of each read together, so that they share one wake-up of the shard thread.
+async fn forward(mut frames: Reader, sender: UnboundedSender<Handover>) -> io::Result<Infallible> {
+    let credits = Arc::new(Semaphore::new(PEER_READ_AHEAD_BYTES));
+    let mut budget = YieldBudget::default();
+    loop {
+        let first = frames.next().await?;
+        let mut bytes = weight(&first);
+        let mut together = vec![first];
+        while bytes < PEER_READ_BYTES
+            && let Ok(next) = frames.next_buffered()?
+        {
+            bytes += weight(&next);
+            together.push(next);
+        }
+
+        let permits = u32::try_from(bytes.min(PEER_READ_AHEAD_BYTES)).map_err(io::Error::other)?;
+        let credit = Arc::clone(&credits).acquire_many_owned(permits).await;
+        let sent = sender.send(Ok((together, credit.map_err(io::Error::other)?)));
+        sent.map_err(|_closed| io::ErrorKind::ConnectionAborted)?;
+        budget.spend(bytes).await;
     }
 }

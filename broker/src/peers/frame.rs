@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::BytesMut;
-use thalweg_cluster::peer::Frame;
+use thalweg_cluster::peer::Incoming;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::limits::{PEER_READ_BYTES, PEER_TRUSTED_FRAME_BYTES_MAX};
@@ -24,10 +24,15 @@ impl<S: AsyncRead + Unpin> Frames<S> {
         }
     }
 
+    /// Takes the next frame if it has arrived, or else returns how many bytes are missing.
+    pub(super) fn next_buffered(&mut self) -> io::Result<Result<Incoming, usize>> {
+        Incoming::take(&mut self.buffer, self.bytes_max).map_err(damaged)
+    }
+
     /// Reads the next frame. It is safe to cancel.
-    pub(super) async fn next(&mut self) -> io::Result<Frame> {
+    pub(super) async fn next(&mut self) -> io::Result<Incoming> {
         loop {
-            let missing = match Frame::take(&mut self.buffer, self.bytes_max).map_err(damaged)? {
+            let missing = match self.next_buffered()? {
                 Ok(frame) => return Ok(frame),
                 Err(missing) => missing,
             };
@@ -61,7 +66,7 @@ mod tests {
 
     const BYTES_MAX: usize = 1 << 20;
 
-    fn stream() -> (Vec<Frame>, Vec<u8>) {
+    fn stream() -> (Vec<Incoming>, Vec<u8>) {
         let payloads = [0, 5, 40_000, 300_000].map(|length| bytes::Bytes::from(vec![7; length]));
         let mut frames = Vec::new();
         let mut bytes = Vec::new();
@@ -73,7 +78,7 @@ mod tests {
             ] {
                 let whole = outgoing.pieces.concat();
                 assert_eq!(whole.len(), outgoing.bytes);
-                let frame = Frame::take(&mut BytesMut::from(&whole[..]), BYTES_MAX);
+                let frame = Incoming::take(&mut BytesMut::from(&whole[..]), BYTES_MAX);
                 frames.push(frame.unwrap().unwrap());
                 bytes.extend(whole);
             }

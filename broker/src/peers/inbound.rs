@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use thalweg_cluster::peer::{Addresses, Frame, FrameContent, Hello, Outgoing, Purpose};
+use thalweg_cluster::peer::{Addresses, FrameContent, Hello, Incoming, Outgoing, Purpose};
 use thalweg_model::Uuid;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
@@ -165,7 +165,7 @@ async fn exchange_frames(
         outbox: Arc::clone(&responses.outbox),
         frame_bytes_max: peers.frame_bytes_max,
     };
-    let handler = |frame| dispatch(peers, frame, caller, &responses);
+    let handler = |incoming| dispatch(peers, incoming, caller, &responses);
     tokio::select! {
         error = duplex.run(&peers.threads, purpose, handler) => error,
         () = connections.ended(purpose) => io::ErrorKind::ConnectionAborted.into(),
@@ -182,25 +182,26 @@ struct Responses {
 
 fn dispatch(
     peers: &Rc<Peers>,
-    frame: Frame,
+    incoming: Incoming,
     caller: &Caller,
     responses: &Rc<Responses>,
 ) -> io::Result<()> {
-    let bytes = frame.head.len() + frame.body.len();
-    let message = frame.read().map_err(damaged)?;
-
-    match message {
-        FrameContent::Replica(..) | FrameContent::Tell(..) if !caller.is_member => {
-            Err(damaged("a node that has not joined may only send requests"))
-        }
-        FrameContent::Replica(partition, message) => {
+    let not_joined = || damaged("a node that has not joined may only send requests");
+    let frame = match incoming {
+        Incoming::Replica(..) if !caller.is_member => return Err(not_joined()),
+        Incoming::Replica(partition, message, bytes) => {
             peers.metadata_log.count_received(partition, bytes);
             let handler = peers.on_replica.borrow().clone();
             if let Some(handler) = handler {
-                handler(caller.identity.node, partition, *message);
+                handler(caller.identity.node, partition, message);
             }
-            Ok(())
+            return Ok(());
         }
+        Incoming::Other(frame) => frame,
+    };
+
+    match frame.read().map_err(damaged)? {
+        FrameContent::Tell(..) if !caller.is_member => Err(not_joined()),
         FrameContent::Tell(subject, payload) => {
             let handler = peers.on_notification.borrow().get(&subject).cloned();
             match handler {
@@ -229,6 +230,8 @@ fn dispatch(
             });
             Ok(())
         }
-        FrameContent::Answer(..) => Err(damaged("unexpected response on an inbound connection")),
+        FrameContent::Answer(..) | FrameContent::Replica(..) => {
+            Err(damaged("expected a request or a notification"))
+        }
     }
 }

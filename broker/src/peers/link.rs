@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_cluster::peer::{ConnectionClass, Outgoing, Purpose, Subject};
+use thalweg_cluster::peer::{ConnectionClass, Outgoing, Purpose, ReplicaFrame, Subject};
 use thalweg_model::backoff::Backoff;
 use thalweg_model::{BrokerId, Uuid};
 use tokio::sync::{Notify, oneshot};
@@ -156,6 +156,12 @@ impl Link {
             self.connection(class).outbox.borrow().push(message);
         }
         can_send
+    }
+
+    /// Queues a frame and empties its body. The caller has checked [`Self::can_send`].
+    pub(super) fn push_replica_frame(&self, class: ConnectionClass, frame: &mut ReplicaFrame) {
+        let outbox = self.connection(class).outbox.borrow();
+        outbox.push_pieces(&frame.head, frame.body.drain(..));
     }
 
     pub(super) async fn request(

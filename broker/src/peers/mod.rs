@@ -47,7 +47,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub(crate) use thalweg_cluster::peer::{ClusterName, Identity, Subject};
-use thalweg_cluster::peer::{ConnectionClass, Outgoing};
+use thalweg_cluster::peer::{ConnectionClass, Outgoing, ReplicaFrame};
 use thalweg_model::{BrokerId, TopicPartition};
 use thalweg_replica::PeerMessage;
 use tokio::net::{TcpListener, TcpStream};
@@ -102,6 +102,8 @@ pub(crate) struct Peers {
     /// The limit of the bulk queue of each peer.
     bulk_bytes_max: usize,
     links: RefCell<BTreeMap<BrokerId, Rc<Link>>>,
+    /// The buffers in which each message for a replica is encoded.
+    replica_frame: RefCell<ReplicaFrame>,
     connected: RefCell<BTreeMap<BrokerId, ConnectedProcess>>,
     /// This node's controller address, then those in its quorum settings.
     addresses: RefCell<Vec<String>>,
@@ -141,6 +143,7 @@ impl Peers {
             frame_bytes_max,
             bulk_bytes_max: crate::limits::PEER_BULK_BYTES_MAX,
             links: RefCell::default(),
+            replica_frame: RefCell::default(),
             connected: RefCell::default(),
             addresses: RefCell::default(),
             authorizer: RefCell::default(),
@@ -288,9 +291,11 @@ impl Peers {
         if !link.can_send(class) {
             return false;
         }
-        let outgoing = Outgoing::for_replica(partition, message);
-        self.metadata_log.count_sent(partition, outgoing.bytes);
-        link.push(class, outgoing)
+        let mut frame = self.replica_frame.borrow_mut();
+        let bytes = frame.encode(partition, message);
+        self.metadata_log.count_sent(partition, bytes);
+        link.push_replica_frame(class, &mut frame);
+        true
     }
 
     /// Queues a message that has no response. Returns false if it was dropped, but a queued one can

@@ -93,10 +93,17 @@ impl Outbox {
     }
 
     pub(super) fn push(&self, message: Outgoing) {
+        self.push_pieces(&[], message.pieces);
+    }
+
+    /// Queues the frame that consists of `head` and `pieces`.
+    pub(super) fn push_pieces(&self, head: &[u8], pieces: impl IntoIterator<Item = Bytes>) {
         let mut queue = self.lock();
         let was_empty = queue.bytes == 0;
-        queue.bytes += message.bytes;
-        for piece in message.pieces {
+        queue.bytes += head.len();
+        queue.joined.extend_from_slice(head);
+        for piece in pieces {
+            queue.bytes += piece.len();
             if piece.len() <= PEER_COPIED_BYTES_MAX {
                 queue.joined.extend_from_slice(&piece);
             } else {

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_cluster::peer::{Frame, FrameContent, Identity, Outgoing, Purpose};
+use thalweg_cluster::peer::{FrameContent, Identity, Incoming, Outgoing, Purpose};
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
@@ -30,13 +30,13 @@ pub(crate) enum RequestError {
 }
 
 /// Decodes a response frame into its request id and payload. An unhandled request has no payload.
-pub(super) fn read_response(frame: Frame) -> io::Result<(u64, Option<Bytes>)> {
-    match frame.read().map_err(damaged)? {
-        FrameContent::Answer(id, response) => Ok((id, response)),
-        FrameContent::Replica(..) | FrameContent::Tell(..) | FrameContent::Ask(..) => {
-            Err(damaged("expected a response frame"))
-        }
+pub(super) fn read_response(incoming: Incoming) -> io::Result<(u64, Option<Bytes>)> {
+    if let Incoming::Other(frame) = incoming
+        && let FrameContent::Answer(id, response) = frame.read().map_err(damaged)?
+    {
+        return Ok((id, response));
     }
+    Err(damaged("expected a response frame"))
 }
 
 /// Sends one request on a new connection to an address.
