@@ -28,7 +28,7 @@ use std::rc::{Rc, Weak};
 use thalweg_log::GroupId;
 use thalweg_log::disk::RealDisk;
 use thalweg_model::Tick;
-use thalweg_replica::{Shard, WaiterId};
+use thalweg_replica::{Effect, Shard, WaiterId};
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, mpsc, oneshot};
 
@@ -60,6 +60,8 @@ pub(crate) struct Partitions {
     lifecycle: Rc<Lifecycle>,
     peers: Rc<Peers>,
     shard: RefCell<Shard<RealDisk>>,
+    /// An empty list, which the shard gets in exchange for its effects.
+    spare_effects: RefCell<Vec<Effect<RealDisk>>>,
     io: IoThreads,
     appends: RefCell<Appends>,
     /// Readers that wait for more records.
@@ -113,6 +115,7 @@ impl Partitions {
             lifecycle: Rc::clone(&env.lifecycle),
             peers: Rc::clone(peers),
             shard: RefCell::new(shard),
+            spare_effects: RefCell::default(),
             io: IoThreads::start(&done)?,
             appends: RefCell::default(),
             fetch_waiters: RefCell::default(),

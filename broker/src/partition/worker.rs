@@ -167,10 +167,12 @@ async fn timer_loop(partitions: Rc<Partitions>) {
 impl Partitions {
     /// Runs the shard's pending effects.
     pub(super) fn run_effects(&self) {
-        let effects = self.with_shard(|shard| shard.take_effects());
-        for effect in effects {
+        let spare = self.spare_effects.take();
+        let mut effects = self.with_shard(|shard| shard.exchange_effects(spare));
+        for effect in effects.drain(..) {
             self.run_effect(effect);
         }
+        self.spare_effects.replace(effects);
     }
 
     fn run_effect(&self, effect: Effect<RealDisk>) {

@@ -45,6 +45,7 @@ struct Node {
     led: Vec<GroupId>,
     /// The bytes that each node has sent to this one.
     received: [BytesMut; NODES as usize],
+    spare_effects: Vec<Effect<RealDisk>>,
     /// The effects that other threads would perform.
     jobs: Vec<Effect<RealDisk>>,
     results: Vec<JobResult>,
@@ -108,6 +109,7 @@ impl Node {
             shard,
             led,
             received: Default::default(),
+            spare_effects: Vec::new(),
             jobs: Vec::new(),
             results: Vec::new(),
             in_flight: 0,
@@ -181,7 +183,8 @@ fn take_turn(nodes: &mut [Node], id: u8, request: Vec<(GroupId, CheckedBatch)>, 
 
     let at = |node: BrokerId| usize::try_from(node.0).unwrap();
     let mut frame = ReplicaFrame::default();
-    for effect in node.shard.take_effects() {
+    let mut effects = node.shard.exchange_effects(take(&mut node.spare_effects));
+    for effect in effects.drain(..) {
         if let Effect::Send {
             to,
             partition,
@@ -204,6 +207,7 @@ fn take_turn(nodes: &mut [Node], id: u8, request: Vec<(GroupId, CheckedBatch)>, 
             nodes[usize::from(id)].jobs.push(effect);
         }
     }
+    nodes[usize::from(id)].spare_effects = effects;
 }
 
 /// Has at least `wanted` batches acknowledged, and returns their number. `run` runs each turn.

@@ -51,7 +51,7 @@ pub const PENDING_BYTES_MAX: usize = 64 << 20;
 /// Waiting fetches of a shard: one for each of 100,000 connections.
 pub const WAITERS_MAX: usize = 100_000;
 
-/// Effects for which a turn has room from its start: 400 kB.
+/// Effects for which a reused list keeps room: 400 kB.
 pub(crate) const EFFECTS_RESERVED_MAX: usize = 1_024;
 
 /// Partitions in one part of a checkpoint: each has a handful of files open until it is synced.

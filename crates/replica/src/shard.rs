@@ -158,14 +158,19 @@ impl<D: Disk> Shard<D> {
     /// Takes the effects for the shell to perform, in order.
     #[must_use]
     pub fn take_effects(&mut self) -> Vec<Effect<D>> {
+        self.exchange_effects(Vec::new())
+    }
+
+    /// As [`Self::take_effects`]. The next effects go into `spare`, which is the emptied result of
+    /// an earlier call, so that a turn needs no allocation for them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn exchange_effects(&mut self, mut spare: Vec<Effect<D>>) -> Vec<Effect<D>> {
+        debug_assert!(spare.is_empty(), "no effect is performed twice");
+        spare.shrink_to(EFFECTS_RESERVED_MAX);
         // Any call since the last one may have met a damaged index.
         self.rebuild_files();
-        if self.effects.is_empty() {
-            return Vec::new();
-        }
-        // The next turn probably has as many, and growing step by step would copy them twice.
-        let next = Vec::with_capacity(self.effects.len().min(EFFECTS_RESERVED_MAX));
-        std::mem::replace(&mut self.effects, next)
+        std::mem::replace(&mut self.effects, spare)
     }
 
     /// Adds a new partition, or configures a recovered one once its topic is known. Returns its
