@@ -134,10 +134,11 @@ fn ensure_one_history<D: Disk>(
     nodes: &[StoppedNode<D>],
     newest: &StoppedNode<D>,
 ) -> Result<(), RecoverError> {
-    let diverged = nodes.iter().filter(|node| {
-        node.founding_id() == newest.founding_id()
-            && node.has_diverged_from(newest, METADATA_PARTITION)
-    });
+    let mut nodes = Vec::from_iter(nodes);
+    nodes.retain(|node| node.founding_id() == newest.founding_id());
+    let diverged = nodes
+        .iter()
+        .filter(|node| node.has_diverged_from(newest, METADATA_PARTITION, &nodes));
     let others: BTreeSet<_> = diverged.map(|node| node.survivor.node).collect();
     if others.is_empty() {
         return Ok(());
@@ -150,8 +151,8 @@ fn ensure_one_history<D: Disk>(
 }
 
 /// Keeps an election from choosing a restored replica for its later term. If another replica has
-/// all its records and more, it counts as empty. If both have records of their own, the operator
-/// has to choose.
+/// all its records and more, it counts as empty. If both may have records of their own, the
+/// operator has to choose.
 fn pass_over_restored<D: Disk>(
     image: &MetadataImage,
     (id, partition): (TopicPartition, &PartitionImage),
@@ -168,14 +169,13 @@ fn pass_over_restored<D: Disk>(
 
     while let Some((newest, end)) = candidates.pop() {
         let rest = candidates.iter().map(|&(node, _)| node);
-        let diverged: Vec<_> = rest.filter(|it| it.has_diverged_from(newest, id)).collect();
+        let diverged: Vec<_> = rest
+            .filter(|it| it.has_diverged_from(newest, id, nodes))
+            .collect();
         if diverged.is_empty() {
             break;
         }
-        if diverged
-            .iter()
-            .any(|it| newest.exceeds(it, id, |own| own.log_end))
-        {
+        if diverged.iter().any(|it| newest.may_exceed(it, id)) {
             let topic = image.topic_by_id(id.topic).map_or("", |topic| &topic.name);
             return Err(RecoverError::Diverged {
                 log: format!("the replica {topic}-{}", id.partition),

@@ -1,14 +1,25 @@
 //! A stopped node whose disk has survived.
 
+use std::cmp::Ordering;
+
 use thalweg_log::disk::Disk;
 use thalweg_metadata::MetadataImage;
-use thalweg_model::{BrokerId, Offset, ReplicaId, Timestamp, TopicPartition, Uuid};
+use thalweg_model::{BrokerId, Offset, ReplicaId, Term, Timestamp, TopicPartition, Uuid};
 use thalweg_replica::{LogEnd, ReplicaGauges, Shard};
 
 use super::RecoverError;
 use crate::recovery::{self, Survivor};
 use crate::rollback::StoredHistory;
 use crate::{Follower, metadata_log};
+
+/// Whether a log has had a record of another replica.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    Present,
+    Missing,
+    /// The log has deleted that offset, and may have had another record there.
+    Unknown,
+}
 
 /// The opened data directory of a stopped node.
 #[derive(Debug)]
@@ -86,47 +97,77 @@ impl<D: Disk> StoppedNode<D> {
         self.shard.log_end(self.shard.local_replica(partition)?.0)
     }
 
-    /// Whether this node has committed records of a partition that `other` lacks. A crash loses the
-    /// commit index, so any record counts as committed if `other` was rolled back.
-    pub(super) fn has_diverged_from(&self, other: &Self, partition: TopicPartition) -> bool {
-        let histories = other.history.as_ref().zip(self.history.as_ref());
-        let is_rolled_back = || {
-            histories.is_some_and(|(stored, witness)| {
-                stored.shows_rollback(other.survivor.node, witness)
-            })
-        };
-        self.exceeds(other, partition, |own| own.high_watermark)
-            || self.exceeds(other, partition, |own| own.log_end) && is_rolled_back()
+    fn last_term(&self, partition: TopicPartition) -> Option<Term> {
+        self.log_end(partition).map(|end| end.last.0)
     }
 
-    /// Whether `other` lacks one of this node's records below `end`, and has not deleted it. Logs
-    /// that have one epoch at an offset are equal up to it, so the last record decides.
-    pub(super) fn exceeds(
+    /// Whether this node has committed records of a partition that `other` lacks. A crash loses the
+    /// commit index, so after a rollback every record counts that `other` cannot show to have had.
+    /// The restored node may also be another of the `nodes`, whose history `other` has followed.
+    pub(super) fn has_diverged_from(
+        &self,
+        other: &Self,
+        partition: TopicPartition,
+        nodes: &[&Self],
+    ) -> bool {
+        let has_later_term = |node: &&Self| node.last_term(partition) > self.last_term(partition);
+        let later = nodes.iter().copied().filter(has_later_term);
+        let mut suspects = later.chain([other]);
+        self.presence_in(other, partition, |own| own.high_watermark) == Presence::Missing
+            || self.may_exceed(other, partition) && suspects.any(|it| self.proves_rollback_of(it))
+    }
+
+    fn proves_rollback_of(&self, other: &Self) -> bool {
+        let histories = other.history.as_ref().zip(self.history.as_ref());
+        histories
+            .is_some_and(|(stored, witness)| stored.shows_rollback(other.survivor.node, witness))
+    }
+
+    /// Whether this node may have a record of a partition that `other` has never had.
+    pub(super) fn may_exceed(&self, other: &Self, partition: TopicPartition) -> bool {
+        self.presence_in(other, partition, |own| own.log_end) != Presence::Present
+    }
+
+    /// Whether `other` has had this node's records below `end`. Logs that have one epoch at an
+    /// offset are equal up to it, so the last record decides.
+    fn presence_in(
         &self,
         other: &Self,
         partition: TopicPartition,
         end: fn(&ReplicaGauges) -> u64,
-    ) -> bool {
+    ) -> Presence {
         let replicas = [self, other].map(|node| {
             let (group, _) = node.shard.local_replica(partition)?;
             Some((group, node.shard.replica_gauges(group)?))
         });
         let [Some((group, own)), Some((other_group, theirs))] = replicas else {
-            return false;
+            return Presence::Present;
         };
         let end = end(&own);
         if end <= own.log_start {
-            return false;
+            return Presence::Present;
         }
+
         let last = Offset::new(end.cast_signed() - 1);
         let epoch = self.shard.epoch_of_record(group, last);
         let their_epoch = |offset| other.shard.epoch_of_record(other_group, offset);
-        if end <= theirs.log_start {
-            // Epochs only rise, so `other` cannot have deleted a record with a later epoch than its
-            // first one.
-            let first = their_epoch(Offset::new(theirs.log_start.cast_signed()));
-            return first.is_some() && epoch > first;
+        if end > theirs.log_start {
+            let is_equal = end <= theirs.log_end && epoch == their_epoch(last);
+            return if is_equal {
+                Presence::Present
+            } else {
+                Presence::Missing
+            };
         }
-        end > theirs.log_end || epoch != their_epoch(last)
+
+        // Epochs only rise, so `other` cannot have deleted a record with a later epoch than its
+        // first one. Two logs that end in one term are both prefixes of that leader's log.
+        let first = their_epoch(Offset::new(theirs.log_start.cast_signed()));
+        match first.map(|first| epoch.cmp(&Some(first))) {
+            Some(Ordering::Greater) => Presence::Missing,
+            Some(Ordering::Equal) => Presence::Present,
+            _ if self.last_term(partition) == other.last_term(partition) => Presence::Present,
+            Some(Ordering::Less) | None => Presence::Unknown,
+        }
     }
 }

@@ -19,7 +19,10 @@ use thalweg_model::{BrokerId, TopicPartition};
 use thalweg_replica::CacheLimits;
 
 use self::ledger::Ledger;
-pub use self::scripts::{Histories, recover_restored_and_intact, restore_beside_damaged_partner};
+pub use self::scripts::{
+    Histories, Trimmed, recover_beside_follower_of_restored, recover_restored_and_intact,
+    restore_beside_damaged_partner,
+};
 use crate::network::Network;
 use crate::node::SimNode;
 use crate::reverts::QUORUM_WAIT_MS;

@@ -44,8 +44,19 @@ pub fn restore_beside_damaged_partner(seed: u64, restored_starts_first: bool) ->
 pub struct Histories {
     /// The restored replica has got a record since its restore.
     pub has_new_record: bool,
-    /// The intact log starts after the end of the restored one.
-    pub are_disjoint: bool,
+    /// What was deleted before that.
+    pub trimmed: Trimmed,
+}
+
+/// Which log starts after the end of the other, because its records were deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trimmed {
+    /// The logs overlap.
+    Neither,
+    /// The intact log has only the forgotten record.
+    Intact,
+    /// The restored log is empty, unless it has a new record.
+    Restored,
 }
 
 /// Three of five replicas continue without a record, because one of them was restored. The cluster
@@ -62,7 +73,7 @@ pub fn recover_restored_and_intact(seed: u64, histories: Histories) -> DrillOutc
         drill.stop(sixth, true)?;
         drill.pass(2_000)?;
         let widest = drill.partitions[drill.partitions.len() - 1];
-        if histories.are_disjoint {
+        if histories.trimmed == Trimmed::Intact {
             drill.write()?;
             drill.write()?;
             drill.delete_records(widest)?;
@@ -82,18 +93,24 @@ pub fn recover_restored_and_intact(seed: u64, histories: Histories) -> DrillOutc
         drill.await_state("a majority continues", |it| {
             !it.leaderless().contains(&widest)
         })?;
+        if histories.trimmed == Trimmed::Restored {
+            (0..3).try_for_each(|_| drill.write())?;
+            drill.delete_records(widest)?;
+        }
         if histories.has_new_record {
             drill.write()?;
         }
 
         let restored = drill.world.node(RESTORED).served_gauges(widest);
-        assert_eq!(
-            restored
-                .zip(intact)
-                .map(|(restored, intact)| restored.log_end <= intact.log_start),
-            Some(histories.are_disjoint),
-            "the logs are as requested"
-        );
+        let (restored, intact) = restored.zip(intact).expect("both nodes have a replica");
+        let trimmed = if restored.log_end <= intact.log_start {
+            Trimmed::Intact
+        } else if intact.log_end <= restored.log_start {
+            Trimmed::Restored
+        } else {
+            Trimmed::Neither
+        };
+        assert_eq!(trimmed, histories.trimmed, "the logs are as requested");
 
         drill.lost = [fourth, fifth, sixth].into();
         drill.recover([CONTROLLER, RESTORED, INTACT].into())?;
@@ -113,5 +130,31 @@ pub fn recover_restored_and_intact(seed: u64, histories: Histories) -> DrillOutc
             }
         }
         Ok(())
+    })
+}
+
+/// The only controller is restored, and continues with the first broker. The last broker has a
+/// metadata record that both lack, and has crashed before it stored that this is committed. The
+/// cluster is then recovered from all three.
+#[must_use]
+pub fn recover_beside_follower_of_restored(seed: u64) -> DrillOutcome {
+    let follower = BrokerId(1);
+    let roles = vec![Role::Broker, Role::Controller, Role::Broker];
+    Drill::run(seed, roles, true, |drill| {
+        drill.stop(follower, true)?;
+        drill.pass(3_000)?;
+        drill.back_up(RESTORED);
+        drill.write()?;
+        drill.pass(2_500)?;
+        drill.stop(RESTORED, false)?;
+        drill.stop(INTACT, false)?;
+
+        drill.restore(RESTORED, true);
+        drill.start(&[follower, RESTORED].into())?;
+        drill.await_state("the restored controller continues", |it| {
+            it.serving().contains(&follower)
+        })?;
+        drill.recover(drill.all())?;
+        drill.repair()
     })
 }

@@ -1,7 +1,8 @@
 //! Scripted drills, and a sample of the seeds that `cargo xtask sim --drills` runs.
 
 use thalweg_sim::{
-    Histories, recover_restored_and_intact, restore_beside_damaged_partner, run_drill,
+    Histories, Trimmed, recover_beside_follower_of_restored, recover_restored_and_intact,
+    restore_beside_damaged_partner, run_drill,
 };
 
 use crate::situation::search;
@@ -37,27 +38,32 @@ fn a_damaged_replica_of_two_is_not_replaced_by_a_restored_one() {
 
 #[test]
 fn a_recovery_elects_the_intact_replica_although_a_restored_one_has_a_later_term() {
-    for are_disjoint in [false, true] {
+    for trimmed in [Trimmed::Neither, Trimmed::Intact, Trimmed::Restored] {
         let trace = trace_of_recovery(Histories {
             has_new_record: false,
-            are_disjoint,
+            trimmed,
         });
-        assert!(!trace.contains("of 2 has diverged from"), "{are_disjoint}");
+        assert!(!trace.contains("of 2 has diverged from"), "{trimmed:?}");
     }
 }
 
 #[test]
 fn a_recovery_makes_the_operator_choose_between_two_histories_of_a_topic() {
-    for are_disjoint in [false, true] {
+    for trimmed in [Trimmed::Neither, Trimmed::Intact, Trimmed::Restored] {
         let trace = trace_of_recovery(Histories {
             has_new_record: true,
-            are_disjoint,
+            trimmed,
         });
-        assert!(
-            trace.contains("t5-0 of 2 has diverged from"),
-            "{are_disjoint}"
-        );
+        assert!(trace.contains("t5-0 of 2 has diverged from"), "{trimmed:?}");
     }
+}
+
+#[test]
+fn a_recovery_sees_the_history_of_a_restored_controller_in_its_follower() {
+    let outcome = recover_beside_follower_of_restored(1).outcome;
+    assert_eq!(outcome.violation, None);
+    let refusal = "the metadata of 1 has diverged from {BrokerId(3)}";
+    assert!(outcome.trace.text().contains(refusal));
 }
 
 fn trace_of_recovery(histories: Histories) -> String {
