@@ -197,16 +197,23 @@ pub(crate) fn heartbeat(client: &mut Client, member: &str, epoch: i32) -> (i32, 
 
 /// The group's start offset and lag for each partition.
 pub(crate) fn start_offsets_and_lag(client: &mut Client, group: &str) -> Vec<(i64, i64)> {
+    try_start_offsets_and_lag(client, group).unwrap()
+}
+
+pub(crate) fn try_start_offsets_and_lag(
+    client: &mut Client,
+    group: &str,
+) -> Result<Vec<(i64, i64)>> {
     let request = DescribeShareGroupOffsetsRequest {
         groups: vec![DescribeShareGroupOffsetsRequestGroup {
             group_id: Str::from(group),
             topics: None,
         }],
     };
-    let response = client.call(&request, 1).unwrap();
+    let response = client.call(&request, 1)?;
     let topics = response.groups[0].topics.iter();
     let partitions = topics.flat_map(|topic| &topic.partitions);
-    partitions.map(|of| (of.start_offset, of.lag)).collect()
+    Ok(partitions.map(|of| (of.start_offset, of.lag)).collect())
 }
 
 /// The node id of the group coordinator (key type 0) or the share coordinator (2) for a key.

@@ -46,13 +46,14 @@ const XFS: &str = "mkfs.xfs -q -K";
 /// A long run starts over on new disks after this many cuts, so that its checks stay short.
 const CUTS_PER_CLUSTER: u64 = 25;
 
-const SETTINGS: [&str; 9] = [
+const SETTINGS: [&str; 10] = [
     "thalweg.network.threads=0",
     "log.cleaner.backoff.ms=100",
     "offsets.topic.num.partitions=1",
     "log.roll.ms=500",
     "transaction.state.log.num.partitions=1",
     "share.coordinator.state.topic.num.partitions=1",
+    "group.share.delivery.count.limit=10",
     "remote.fetch.max.wait.ms=60000",
     "remote.log.manager.task.interval.ms=200",
     "auto.create.topics.enable=false",
@@ -209,6 +210,7 @@ impl Site {
             "damaged",
             "corrupt",
             "cannot be opened",
+            "cannot load its partition",
             "storage failed",
             "panicked",
         ] {

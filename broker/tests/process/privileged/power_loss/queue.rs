@@ -1,15 +1,18 @@
 //! A share group, which must get every record until it accepts it, and never afterwards.
+//!
+//! The delivery limit excuses no record. The last deliveries of a record come without others, and
+//! the check accepts the first record of every response.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use thalweg_model::Uuid;
 use thalweg_sim::Random;
 
 use super::routing::{Routes, succeeded};
 use super::{Load, Wrong, retry};
 use crate::harness::batch;
-use crate::shares::{ACCEPT, GROUP, ShareConsumer, heartbeat, id_of};
+use crate::shares::{ACCEPT, GROUP, ShareConsumer, heartbeat, id_of, try_start_offsets_and_lag};
 
 /// The topic to which [`heartbeat`] subscribes.
 const TOPIC: &str = "t";
@@ -77,8 +80,17 @@ impl Load for Queue {
         self.consumer = Some(ShareConsumer::over(leader, GROUP, MEMBER, self.topic));
         while self.consume(|| true)? {}
         let pending = &self.pending;
-        ensure!(pending.is_empty(), "tasks are not delivered: {pending:?}");
-        Ok(())
+        let Some(&oldest) = pending.keys().next() else {
+            return Ok(());
+        };
+
+        // A fetch is also empty while a task is locked, or the share coordinator is unavailable.
+        let stored = routes.coordinator(0, GROUP);
+        let stored = stored.and_then(|mut it| try_start_offsets_and_lag(&mut it, GROUP));
+        let text = format!("tasks are not delivered: {pending:?}; start and lag: {stored:?}");
+        let is_skipped = stored.iter().flatten().any(|&(start, _)| start > oldest);
+        ensure!(!is_skipped, Wrong(text));
+        bail!(text)
     }
 
     fn acknowledged(&self) -> usize {
