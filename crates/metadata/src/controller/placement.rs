@@ -14,7 +14,7 @@ pub(super) struct Placement {
     /// All brokers; neighbours are in different racks as far as possible.
     brokers: Vec<BrokerId>,
     /// Nearly full brokers, then unreachable ones. They are used in this order when there are too
-    /// few others, and never as leader.
+    /// few others or their racks are needed, and never as leader.
     fallbacks: [Vec<BrokerId>; 2],
     /// The number of each broker's rack.
     racks: BTreeMap<BrokerId, usize>,
@@ -96,6 +96,9 @@ impl Placement {
 
     /// Extends `chosen` to `replicas` brokers. Each added broker is the next in round-robin order
     /// from a rack with the fewest replicas of the partition.
+    ///
+    /// As in Kafka, a rack gets its replica even while it is down. But a partition needs a majority
+    /// to elect a leader, so racks never give half of the replicas to fallbacks.
     pub(super) fn fill_replicas(
         &self,
         mut chosen: Vec<BrokerId>,
@@ -116,21 +119,24 @@ impl Placement {
             fallback.rotate_left(first);
             fallback
         });
-        for candidates in std::iter::once(round_robin).chain(fallbacks) {
-            while chosen.len() < replicas {
-                let in_same_rack = |broker: &&BrokerId| {
-                    let rack = self.racks.get(broker);
-                    chosen
-                        .iter()
-                        .filter(|other| self.racks.get(other) == rack)
-                        .count()
-                };
-                let free = candidates.iter().filter(|broker| !chosen.contains(broker));
-                let Some(&next) = free.min_by_key(in_same_rack) else {
-                    break;
-                };
-                chosen.push(next);
-            }
+        let healthy = round_robin.into_iter().map(|broker| (broker, false));
+        let fallbacks = fallbacks.flatten().map(|broker| (broker, true));
+        let candidates: Vec<_> = healthy.chain(fallbacks).collect();
+
+        let mut fallbacks_used = 0;
+        while chosen.len() < replicas {
+            let free = candidates.iter().filter(|(it, _)| !chosen.contains(it));
+            let best = free.min_by_key(|(broker, is_fallback)| {
+                let rack = self.racks.get(broker);
+                let in_same_rack = chosen.iter().filter(|it| self.racks.get(it) == rack);
+                let costs_majority = *is_fallback && 2 * (fallbacks_used + 1) >= replicas;
+                (costs_majority, in_same_rack.count())
+            });
+            let Some(&(next, is_fallback)) = best else {
+                break;
+            };
+            fallbacks_used += usize::from(is_fallback);
+            chosen.push(next);
         }
         chosen
     }
@@ -229,6 +235,44 @@ mod tests {
                 }
             }
             prop_assert!(leads.values().all(|&count| count == rounds), "{leads:?}");
+        }
+    }
+
+    #[test]
+    fn a_rack_that_is_down_or_full_gets_its_replica_while_a_majority_can_write() {
+        // Brokers 0 to 2 are in the first rack, and so on. The results count the replicas in the
+        // racks that are out, and in the fullest rack.
+        for (racks, racks_out, factor, expected) in [
+            (3, 1, 3, (1, 1)),
+            (4, 1, 3, (0, 1)),
+            (4, 2, 3, (1, 1)),
+            (3, 1, 2, (0, 1)),
+            (5, 2, 5, (2, 1)),
+            (3, 2, 3, (1, 2)),
+            (2, 1, 3, (1, 2)),
+            (2, 1, 2, (0, 2)),
+            (2, 1, 1, (0, 1)),
+        ] {
+            let image = cluster(&Vec::from_iter((0..racks).flat_map(|rack| [rack; 3])));
+            let out = Vec::from_iter((0..3 * racks_out).map(BrokerId));
+            let start = StaticConfigs::default();
+            let controller = Controller::new(&image, BrokerId(0), &start);
+            for controller in [
+                controller.with_brokers_down(&out),
+                controller.with_brokers_full(&out),
+            ] {
+                let placement = Placement::new(&controller, Uuid::NIL);
+                for position in 0..20 {
+                    let brokers = placement.brokers_of(position, factor);
+                    let in_rack = |rack: i32| brokers.iter().filter(|it| it.0 / 3 == rack).count();
+                    let found = (
+                        (0..racks_out).map(in_rack).sum::<usize>(),
+                        (0..i32::from(racks)).map(in_rack).max().unwrap(),
+                    );
+                    assert_eq!(found, expected, "{brokers:?} without {out:?}");
+                    assert!(!out.contains(&brokers[0]), "{brokers:?}");
+                }
+            }
         }
     }
 
