@@ -1,5 +1,6 @@
 //! Nodes that join the cluster, and which of them vote on its metadata.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_model::{BrokerId, ReplicaId, Uuid};
@@ -87,7 +88,7 @@ impl Controller<'_> {
     }
 
     /// Promotes members until there are [`voter_count`] voters, unless an administrator manages the
-    /// voters. Existing voters are kept.
+    /// voters. Existing voters are kept, unless one rack has a majority of them.
     #[must_use]
     pub fn choose_voters(&self) -> Outcome<()> {
         let quorum = self.image.quorum();
@@ -111,10 +112,38 @@ impl Controller<'_> {
         nodes.sort_unstable_by_key(|&node| (node != controller, node));
         if nodes.is_empty() || self.image.feature_level(MANUAL_VOTERS) == 0 {
             nodes.extend(others);
-            nodes.truncate(voter_count(members.len()));
+            let count = voter_count(members.len());
+            nodes = self.spread_over_racks(&nodes, count).unwrap_or(nodes);
+            nodes.truncate(count);
         }
         nodes.sort_unstable();
         let has_changed = !members.is_empty() && nodes != quorum.voters();
         has_changed.then_some(MetadataRecord::VotersChosen(VotersChosen { nodes }))
+    }
+
+    /// As many of the candidates as can vote without a majority in one rack, up to `count_max`.
+    /// `None` unless there are three racks, and every registered candidate has one. A candidate
+    /// that has only joined is considered when it registers.
+    fn spread_over_racks(
+        &self,
+        candidates: &[BrokerId],
+        count_max: usize,
+    ) -> Option<Vec<BrokerId>> {
+        let registered = candidates.iter().filter_map(|&id| self.image.node(id));
+        let in_racks = registered.map(|node| Some((node.id, node.rack.as_ref()?)));
+        let mut in_racks: Vec<_> = in_racks.collect::<Option<_>>()?;
+        let voters = self.image.quorum().voters();
+        in_racks.sort_by_key(|(id, _)| (!voters.contains(id), self.down.contains(id)));
+
+        (3..=count_max).rev().step_by(2).find_map(|count| {
+            let mut taken = BTreeMap::<&Text, usize>::new();
+            let allowed = in_racks.iter().filter_map(|&(id, rack)| {
+                let in_rack = taken.entry(rack).or_default();
+                *in_rack += 1;
+                (2 * *in_rack < count).then_some(id)
+            });
+            let chosen: Vec<_> = allowed.take(count).collect();
+            (chosen.len() == count).then_some(chosen)
+        })
     }
 }

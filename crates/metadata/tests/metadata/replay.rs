@@ -438,6 +438,33 @@ fn voter_count_is_odd_and_rejoining_nodes_get_new_ids() {
     assert!(!cluster.log[..single_node_records].iter().any(is_new));
 }
 
+#[test]
+fn no_rack_has_a_majority_of_the_voters_if_there_are_three() {
+    // Each letter is the rack of the next node that joins, and a dash is a node without one.
+    for (racks, expected) in [
+        ("aaaabbbbcccc", &[1, 2, 5, 6, 9][..]),
+        ("abcabcabc", &[1, 2, 3, 4, 5]),
+        ("aabc", &[1, 3, 4]),
+        ("aaaabc", &[1, 5, 6]),
+        ("aaaabcd", &[1, 2, 5, 6, 7]),
+        ("aaaabb", &[1, 2, 3, 4, 5]),
+        ("-aaaabc", &[1, 2, 3, 4, 5]),
+    ] {
+        let mut cluster = Cluster::new();
+        for (node, rack) in (1..).zip(racks.chars()) {
+            if node > 1 {
+                join(&mut cluster, node);
+            }
+            cluster.register(node, (rack != '-').then(|| rack.to_string()).as_deref());
+            cluster.run(|controller, _| controller.choose_voters());
+        }
+        let voters = cluster.image.quorum().voters().iter();
+        assert_eq!(Vec::from_iter(voters.map(|it| it.0)), expected, "{racks}");
+        let (changes, ()) = cluster.run(|controller, _| controller.choose_voters());
+        assert_eq!(changes, 0, "{racks}");
+    }
+}
+
 fn apply_topic_step(cluster: &mut Cluster, step: &Step) {
     match step {
         Step::Create {

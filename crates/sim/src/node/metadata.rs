@@ -53,7 +53,7 @@ pub(super) enum Command {
     CreateOffsets(u8),
     Administer(AdminCall),
     Join(Join),
-    /// The second step of admitting a node.
+    /// The second step of admitting or registering a node.
     ChooseVoters(ReplicaId),
     Register(Bytes, Role),
     CompleteReassignment(Moved),
@@ -469,6 +469,14 @@ impl Running {
             && metadata.in_flight.is_none()
             && let Some((requester, command)) = metadata.queued.pop_front()
         {
+            // A registration tells the controller a node's rack, which can change the voters.
+            let member = self.member.as_ref();
+            let has_racks = member.is_some_and(|member| member.profile.rack.is_some());
+            if has_racks && matches!(command, Command::Register(..)) {
+                let next = Command::ChooseVoters(ReplicaId(0));
+                metadata.queued.push_front((Requester::Internal, next));
+            }
+
             let start = start_settings();
             let image = metadata.follower.image();
             let brokers = || image.brokers().map(|broker| broker.id);
