@@ -214,7 +214,7 @@ impl Cluster {
                 violations,
                 format!(
                     "{violations} partitions are in fewer racks than they could be: run `thalweg \
-                     cluster rebalance`"
+                     cluster rebalance` when all nodes are up"
                 ),
             );
         }

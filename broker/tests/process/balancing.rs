@@ -369,3 +369,55 @@ fn node_in_maintenance_leads_only_what_no_other_can() {
     );
     assert_eq!(cluster.records(), written.values);
 }
+
+#[test]
+fn replicas_and_voters_are_spread_over_hosts_so_that_one_can_be_lost() {
+    const HOSTS: [&str; 6] = ["a", "a", "a", "b", "b", "c"];
+    let mut cluster = growing(6, &["thalweg.balancer.interval.ms=200"]);
+    for ((.., settings), host) in cluster.settings.iter_mut().zip(HOSTS) {
+        settings.push(format!("broker.rack={host}"));
+    }
+    let hosts_of = |nodes: &[i32]| {
+        let host = |&node: &i32| HOSTS[usize::try_from(node - 1).unwrap()];
+        let mut hosts = Vec::from_iter(nodes.iter().map(host));
+        hosts.sort_unstable();
+        hosts.concat()
+    };
+    let is_spread = |cluster: &TestCluster, topic| {
+        let partitions = partitions_of(cluster, topic);
+        let mut all = partitions.iter();
+        !partitions.is_empty()
+            && all.all(|it| it.leader_id > 0 && hosts_of(&it.replica_nodes) == "abc")
+    };
+
+    // The first host starts alone, and has all voters and replicas.
+    cluster.start_some(&[0, 1, 2]);
+    let mut written = TrackedProducer::with_new_topic(&cluster);
+    written.write(&cluster, 3);
+    cluster.start_missing();
+    assert_prints(&cluster, "health --wait", "");
+    assert!(eventually(|| is_spread(&cluster, "t")));
+    let voters = quorum(cluster.node(0)).current_voters;
+    let voters = Vec::from_iter(voters.iter().map(|it| it.replica_id));
+    assert_eq!(hosts_of(&voters), "aabbc");
+
+    assert_eq!(configure(&cluster, "dead.node.ms", "3000"), 0);
+    (0..3).for_each(|node| cluster.kill(node));
+    written.write(&cluster, 3);
+    await_balance(&cluster, |it| {
+        it["stalls"].to_string().contains("start a node in rack a")
+    });
+    cli(
+        cluster.node(3),
+        "topic create u --partitions 3 --replicas 3",
+    );
+    cli(cluster.node(3), "topic add-partitions u --to 6");
+    assert!(eventually(|| partitions_of(&cluster, "u").len() == 6));
+    for topic in ["t", "u"] {
+        assert!(eventually(|| is_spread(&cluster, topic)), "{topic}");
+    }
+
+    assert_prints(&cluster, "drain 1 2 3", "drained");
+    assert_eq!(hosts_of(&partition(&cluster).unwrap().replica_nodes), "bbc");
+    assert_eq!(cluster.records(), written.values);
+}

@@ -40,7 +40,7 @@ impl Layout<'_> {
             Mobility::Free | Mobility::Moving => {}
         }
 
-        if let Some(to) = self.best_target(partition, Some(from)) {
+        if let Some(to) = self.best_target(partition, Some(from), goal) {
             self.apply(
                 Transfer {
                     partition,
@@ -80,7 +80,7 @@ impl Layout<'_> {
             let wanted = self.cluster.topics[self.partitions[partition].topic].replicas_min;
             while self.partitions[partition].nodes.len() < wanted {
                 let target = match self.partitions[partition].mobility {
-                    Mobility::Free => self.best_target(partition, None),
+                    Mobility::Free => self.best_target(partition, None, Goal::ReplicationFactor),
                     Mobility::Offline => None,
                     Mobility::Moving | Mobility::Reassigning => break,
                 };
@@ -117,7 +117,7 @@ impl Layout<'_> {
             }
 
             if assignment.mobility == Mobility::Free
-                && let Some(to) = self.best_target(partition, Some(from))
+                && let Some(to) = self.best_target(partition, Some(from), Goal::FullDisk)
                 && self.has_room(partition, to)
                 && let transfer = (Transfer {
                     partition,
@@ -174,9 +174,11 @@ impl Layout<'_> {
             .min_by_key(|transfer| self.crowding(partition, transfer.to, Some(from)))
     }
 
-    /// The node on which a new replica serves the lower goals best.
-    fn best_target(&self, partition: usize, leaving: Option<usize>) -> Option<usize> {
+    /// The node on which a new replica serves the lower goals best. Only an operator's request can
+    /// give a rack a quorum.
+    fn best_target(&self, partition: usize, leaving: Option<usize>, goal: Goal) -> Option<usize> {
         let assignment = &self.partitions[partition];
+        let is_requested = matches!(goal, Goal::DrainingNode | Goal::ReplicationFactor);
         let fits = |node| {
             let disk = self.disk_for(partition, node);
             disk.is_none_or(|disk| disk.fits(assignment.bytes)) || self.has_room(partition, node)
@@ -184,12 +186,25 @@ impl Layout<'_> {
         let targets = self.targets.iter().copied();
         targets
             .filter(|node| !assignment.nodes.contains(node) && fits(*node))
+            .filter(|&node| is_requested || !self.gives_rack_quorum(partition, node, leaving))
             .min_by_key(|&node| {
                 (
                     !self.has_room(partition, node),
                     self.crowding(partition, node, leaving),
                 )
             })
+    }
+
+    /// Whether a replica on `to` would let one rack commit by itself, which none could before. The
+    /// loss of that rack would then cost acknowledged records. One of two replicas commits alone
+    /// when its partner is down, so a second replica in its rack is no worse than none.
+    fn gives_rack_quorum(&self, partition: usize, to: usize, leaving: Option<usize>) -> bool {
+        let holders = &self.partitions[partition].nodes;
+        let is_quorum = |replicas: usize| 2 * replicas > holders.len();
+        let has_quorum = |&node: &usize| is_quorum(self.in_rack(partition, node, None));
+        holders.len() > 2
+            && is_quorum(self.in_rack(partition, to, leaving) + 1)
+            && !holders.iter().any(has_quorum)
     }
 
     /// Orders nodes by how badly they suit the partition, goal by goal.

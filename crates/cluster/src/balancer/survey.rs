@@ -106,6 +106,7 @@ impl Survey {
                 .iter()
                 .map(|(obstacle, &count)| obstacle.describe(count)),
         );
+        stalls.extend(plan.obstacles.keys().filter_map(|&it| self.dead_rack(it)));
         stalls.extend(self.pinned_rack_violations());
         let is_urgent = plan
             .moves
@@ -146,6 +147,20 @@ impl Survey {
     /// that.
     fn is_pinned(&self, id: TopicPartition) -> bool {
         self.situation.replicas_min().is_none() && self.image.is_pinned(id)
+    }
+
+    /// Explains why the replicas of a dead node stay although other racks have spare nodes.
+    fn dead_rack(&self, obstacle: Obstacle) -> Option<String> {
+        let Obstacle::NoSpareNode(node) = obstacle else {
+            return None;
+        };
+        let rack = self.image.broker(node)?.rack.as_ref()?;
+        (self.situation.states[&node] == NodeState::Dead).then(|| {
+            format!(
+                "the balancer gives no rack a majority of a partition's replicas: start a node in \
+                 rack {rack}, or allow that with `thalweg cluster drain {node}`"
+            )
+        })
     }
 
     /// Reports the rack violations that are not repaired. They do not hold up a drain.
@@ -410,6 +425,84 @@ fn anticipate_disks(
             disk.used = disk.used.saturating_sub(held);
         } else if is_copying {
             disk.used += partition.bytes.saturating_sub(held);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Plans for one partition on the first nodes, which `nodes` describes by a rack and a state
+    /// each. Returns its racks afterwards, and whether an obstacle remains.
+    fn racks_after(nodes: &str, replicas: i32, replicas_min: usize) -> (String, bool) {
+        let words = Vec::from_iter(nodes.split(' ').map(|word| word.split_at(1)));
+        let node = |(id, &(rack, state)): (i32, &(&str, &str))| Node {
+            id: BrokerId(id),
+            rack: (rack != "-").then(|| rack.to_owned()),
+            state: match state {
+                ":dead" => NodeState::Dead,
+                ":down" => NodeState::Unavailable,
+                ":drained" => NodeState::Draining { may_shrink: false },
+                _ => NodeState::Up,
+            },
+            disk: Some(Disk {
+                used: if state == ":full" { 85 << 30 } else { 10 << 30 },
+                total: 100 << 30,
+            }),
+        };
+        let partition = Partition {
+            replicas: (0..replicas).map(BrokerId).collect(),
+            bytes: 6 << 30,
+            mobility: Mobility::Free,
+        };
+        let mut brokers = partition.replicas.clone();
+        let cluster = Cluster {
+            nodes: (0..).zip(&words).map(node).collect(),
+            topics: vec![Topic {
+                partitions: vec![partition],
+                replicas_min,
+            }],
+            disk_percent_max: 80,
+        };
+
+        let plan = plan(&cluster, Goal::Racks);
+        if let Some(planned) = plan.moves.first() {
+            brokers.clone_from(&planned.to);
+        }
+        let racks = brokers
+            .iter()
+            .map(|it| words[usize::try_from(it.0).unwrap()].0);
+        (racks.collect(), !plan.obstacles.is_empty())
+    }
+
+    #[test]
+    fn only_an_operator_gives_a_rack_a_quorum() {
+        for (nodes, replicas, replicas_min, racks, is_stalled) in [
+            ("a b c:dead a b c", 3, 0, "abc", false),
+            ("a b c:dead a b d", 3, 0, "abd", false),
+            ("a b c:dead a b c:dead", 3, 0, "abc", true),
+            ("a b c:dead a b c:down", 3, 0, "abc", true),
+            ("a b c:dead a b c:full", 3, 0, "abc", true),
+            ("a b c:full a b", 3, 0, "abc", true),
+            ("a b c:full a b c", 3, 0, "abc", false),
+            ("a b c:drained a b c", 3, 0, "abc", false),
+            ("a b c:drained a", 3, 0, "aba", false),
+            ("a a b b c", 3, 0, "acb", false),
+            ("a a b b c", 1, 3, "abc", false),
+            // With few racks or none, a replica is still better than a missing one.
+            ("a b a", 2, 3, "aba", false),
+            ("a a b:dead a", 3, 0, "aaa", false),
+            ("a b:dead a", 2, 0, "aa", false),
+            ("a b c d e:dead a", 5, 0, "abcda", false),
+            ("- - -:dead -", 3, 0, "---", false),
+        ] {
+            let expected = (racks.to_owned(), is_stalled);
+            assert_eq!(
+                racks_after(nodes, replicas, replicas_min),
+                expected,
+                "{nodes}"
+            );
         }
     }
 }

@@ -7,7 +7,7 @@ use thalweg_metadata::config::ConfigResource;
 use thalweg_metadata::controller::{BalanceRequest, PartitionReassignment, ReassignPartitions};
 use thalweg_metadata::image::{Intent, PartitionImage};
 use thalweg_metadata::record::ConfigSet;
-use thalweg_model::BrokerId;
+use thalweg_model::{BrokerId, TopicPartition};
 
 use super::model::{Model, ModelDisk};
 use crate::Violation;
@@ -101,6 +101,26 @@ impl Model {
             .partitions()
             .filter(|(_, partition)| is_on(partition, node));
         held.map(|(id, _)| self.sizes[&id]).sum()
+    }
+
+    /// Whether the partition has three racks, and no other live node could keep that without `node`.
+    fn needs_rack_of(&self, partition: &PartitionImage, node: BrokerId) -> bool {
+        let rack = |id| self.image.broker(id).and_then(|it| it.rack.as_ref());
+        let holders = || partition.target_replicas().iter().map(|it| it.broker);
+        let others: BTreeSet<_> = holders().filter(|&it| it != node).map(rack).collect();
+        let mut live = self.live.iter().filter(|&&it| it != node);
+        holders().filter_map(rack).collect::<BTreeSet<_>>().len() == 3
+            && live.all(|&it| others.contains(&rack(it)))
+    }
+
+    /// The partitions that have three racks.
+    fn in_three_racks(&self) -> BTreeSet<TopicPartition> {
+        let spread = self.partitions().filter(|(_, partition)| {
+            let holders = partition.target_replicas().iter();
+            let racks = holders.filter_map(|it| self.image.broker(it.broker)?.rack.as_ref());
+            racks.collect::<BTreeSet<_>>().len() == 3
+        });
+        spread.map(|(id, _)| id).collect()
     }
 
     fn request(&mut self, request: &BalanceRequest) -> Result<(), Violation> {
@@ -271,6 +291,7 @@ impl Model {
             other_files: bytes * 4 / 5,
         };
         self.disks.insert(node, disk);
+        let spread = self.in_three_racks();
         self.configure("mode", "repair");
         self.run_until_settled()?;
         let largest = self.sizes.values().copied().max().unwrap_or(0);
@@ -281,9 +302,18 @@ impl Model {
 
         self.configure("mode", "continuous");
         self.run_until_settled()?;
+        let is_bound = self.partitions().all(|(id, partition)| {
+            !is_on(partition, node)
+                || self.sizes[&id] < 2 << 20
+                || self.needs_rack_of(partition, node)
+        });
         self.require(
-            self.bytes_on(node) + disk.other_files <= disk.total.div_ceil(100) * 80,
+            is_bound || self.bytes_on(node) + disk.other_files <= disk.total.div_ceil(100) * 80,
             "a full disk is relieved",
+        )?;
+        self.require(
+            spread.is_subset(&self.in_three_racks()),
+            "a full disk gives no rack a majority",
         )?;
 
         self.disks.insert(
@@ -327,14 +357,19 @@ impl Model {
         let node = self.shuffled_nodes()[0];
         self.live.remove(&node);
         self.failovers_percent = 0;
+        let spread = self.in_three_racks();
         self.run_for(DEAD_SECONDS + 1_000);
+        self.require(
+            spread.is_subset(&self.in_three_racks()),
+            "a dead node gives no rack a majority",
+        )?;
 
         let mut left = self
             .partitions()
             .filter(|(_, partition)| is_on(partition, node));
         let is_lost = |partition: &PartitionImage| matches!(partition.settled_replicas(), [only] if only.broker == node);
         self.require(
-            left.all(|(_, partition)| is_lost(partition)),
+            left.all(|(_, it)| is_lost(it) || self.needs_rack_of(it, node)),
             "a dead node's replicas are replaced",
         )?;
         drop(left);
