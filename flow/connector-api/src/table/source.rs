@@ -181,8 +181,9 @@ pub trait Source {
     }
 
     /// Lets a new source leave out the changes that later ones supersede. It precedes all reads.
+    /// Unless the job needs old rows, the source may also leave those out of all further changes.
     #[doc(hidden)]
-    fn start_from_current_rows(&mut self) {}
+    fn start_from_current_rows(&mut self, _needs_old_rows: bool) {}
 
     /// Returns what the rows so far amount to.
     #[doc(hidden)]

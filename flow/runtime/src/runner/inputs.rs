@@ -8,7 +8,8 @@ use flow_connector_api::table::{
     Availability, CommitNumbers, Context, Cut, PartitionOffsets, RepairStep, Source, Transactional,
 };
 use flow_engine::{Activity, CHUNK_ROWS, Engine};
-use flow_plan::{Plan, Table};
+use flow_model::Changelog;
+use flow_plan::{Operator, Plan, Table};
 use flow_state::epoch::Epoch;
 use flow_state::{Checkpoints, LocalStore, Result, clock};
 
@@ -108,6 +109,23 @@ pub(super) fn has_only_views(plan: &Plan) -> bool {
     !plan.sinks.is_empty() && (0..plan.sinks.len()).all(|it| plan.is_view(it))
 }
 
+/// Whether the changes of a source reach a sink of changes without passing any state.
+fn shows_old_rows(plan: &Plan, source: usize) -> bool {
+    let mut is_reached = Vec::<bool>::new();
+    for node in &plan.nodes {
+        let is_fed = node.inputs.iter().any(|it| is_reached[*it]);
+        is_reached.push(match node.operator {
+            Operator::Sink(at) if is_fed && plan.sinks[at].changelog == Changelog::Retract => {
+                return true;
+            }
+            Operator::Source(at, _) => at == source,
+            Operator::Keyed { .. } => false,
+            _ => is_fed,
+        });
+    }
+    false
+}
+
 /// The sources of a job, in the order of its plan.
 pub(super) struct Inputs(Vec<Input>);
 
@@ -141,7 +159,7 @@ impl Inputs {
                     && !plan.is_dataflow()
                     && !planned.has_watermark
                 {
-                    source.start_from_current_rows();
+                    source.start_from_current_rows(shows_old_rows(plan, inputs.len()));
                 }
                 Some(source)
             };
@@ -520,6 +538,29 @@ impl Input {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_sink_of_changes_without_state_before_it_shows_old_rows() {
+        let kafka = "'topic' = 't', 'properties.bootstrap.servers' = 'localhost:9092'";
+        let columns = "(k INT PRIMARY KEY NOT ENFORCED, v INT)";
+        let changes = format!("'kafka', {kafka}, 'format' = 'debezium-json'");
+        let upserts =
+            format!("'upsert-kafka', {kafka}, 'key.format' = 'json', 'value.format' = 'json'");
+        for (sink, query, expected) in [
+            (&changes, "SELECT k, v FROM t", true),
+            (&changes, "SELECT v, MAX(k) FROM t GROUP BY v", false),
+            (&upserts, "SELECT k, v FROM t", false),
+        ] {
+            let script = format!(
+                "CREATE TABLE t {columns} WITH ('connector' = {changes}, 'scan.startup.mode' = 'earliest-offset');
+                CREATE TABLE u {columns} WITH ('connector' = {});
+                INSERT INTO u {query}",
+                sink.replace("'t'", "'u'")
+            );
+            let plan = flow_sql::plan(&script, flow_model::Zone::UTC, &connectors::BuiltIn);
+            assert_eq!(shows_old_rows(&plan.unwrap(), 0), expected, "{script}");
+        }
+    }
 
     #[test]
     fn an_idle_partition_holds_the_watermark_when_it_has_records_or_its_source_resumes() {

@@ -263,11 +263,14 @@ impl ChangeReader {
         })
     }
 
-    /// Makes it read past a bad row. The caller has to [check](Self::check_rows) for those at the end.
+    /// Makes it read past a bad row of a table with a key, and leave out the old rows of updates. The
+    /// caller has to [check](Self::check_rows) for bad rows at the end.
     #[doc(hidden)]
     pub fn awaiting_corrections(mut self) -> Self {
-        self.bad_rows = Some(BTreeMap::new());
-        self.decoder.await_corrections();
+        if !self.key_names.is_empty() {
+            self.bad_rows = Some(BTreeMap::new());
+            self.decoder.go_by_key();
+        }
         self
     }
 
@@ -300,7 +303,6 @@ impl ChangeReader {
                 match record.key {
                     Some(key)
                         if bad_rows.len() < BAD_ROWS_MAX
-                            && !self.key_names.is_empty()
                             && !self.keys.moves_row(partition, entry)? =>
                     {
                         let error = format!("{partition}, offset {offset}: {cause}");
@@ -362,10 +364,6 @@ impl ChangeReader {
         let (partition, mut changes) = (&fetched.partition, Changes::default());
         for_each_batch(fetched, |entries| {
             let mut decoded = self.decoder.decode(partition, &entries)?;
-            if self.bad_rows.is_some() && !self.key_names.is_empty() {
-                self.decoder
-                    .retry_updates(partition, &entries, &mut decoded, |_| true)?;
-            }
             self.events.complete(partition, &entries, &mut decoded)?;
             self.note_bad_rows(partition, &entries, &mut decoded)?;
             for (offset, outcome) in &decoded.tolerated {

@@ -54,9 +54,7 @@ struct Search {
     has_other_records: bool,
     /// Recognizes a `TRUNCATE`, if the table has no key and the records are in one partition.
     decoder: Option<RecordDecoder>,
-    /// The partition and the offset of the last one.
-    truncation: Option<(usize, i64)>,
-    /// Recognizes the change events that move a row, if the table has a key.
+    /// Recognizes that and the change events that move a row, if the table has a key.
     keys: Option<RecordDecoder>,
 }
 
@@ -66,6 +64,8 @@ pub(super) struct CurrentRows {
     search: Option<Box<Search>>,
     /// For each partition, the offset up to which records are left out, and those that are not.
     kept: Vec<(i64, OffsetSet)>,
+    /// The offset of the last `TRUNCATE` among those records, by partition.
+    truncations: BTreeMap<usize, i64>,
 }
 
 impl CurrentRows {
@@ -82,7 +82,6 @@ impl CurrentRows {
             && !table.layout.value.format.expects_several_tables();
         let mut search = Search {
             decoder: (table.lacks_key() && is_ordered).then(|| table.decoder()),
-            truncation: None,
             keys: (!table.lacks_key() && !table.layout.is_upsert)
                 .then(|| RecordDecoder::of_primary_keys(&table.layout)),
             fetcher: table.fetcher(),
@@ -101,6 +100,7 @@ impl CurrentRows {
         Self {
             table,
             search: Some(Box::new(search)),
+            truncations: BTreeMap::new(),
             kept: extents
                 .iter()
                 .map(|it| (it.1.end, OffsetSet::default()))
@@ -142,12 +142,16 @@ impl CurrentRows {
                         {
                             self.kept[index].1.insert(it.0.offset.value());
                         }
-                        search.note(&self.table, (index, &fetched.partition), it)
+                        if search.is_truncation(&fetched.partition, it) {
+                            self.truncations.insert(index, it.0.offset.value());
+                        }
+                        search.note(&self.table, (index, &fetched.partition), &it.0)
                     })
                 })?;
             }
-        } else if let Some((index, offset)) =
-            search.truncation.filter(|_| !search.tables.are_found())
+        } else if let Some((&index, &offset)) = self.truncations.first_key_value()
+            && lacks_key
+            && !search.tables.are_found()
         {
             // A table that has lost its key is written again, so the job reads the history from there.
             (self.search, self.kept[index].0) = (None, offset + 1);
@@ -175,16 +179,16 @@ impl CurrentRows {
             || kept.is_none_or(|(end, kept)| offset >= *end || kept.contains(offset))
     }
 
-    /// Removes the old rows from the kept changes, since the job has never had them. The deletions
-    /// of a table with a key stay, because the row may have been in another partition.
-    pub(super) fn drop_old_rows(&self, partition: usize, decoded: &mut Decoded) {
-        let end = self.end(partition);
-        if self.table.layout.is_upsert {
-            return;
-        }
+    /// Whether a later `TRUNCATE` removes the row of a record.
+    pub(super) fn is_truncated(&self, partition: usize, offset: i64) -> bool {
+        self.truncations.get(&partition) > Some(&offset)
+            && offset < self.end(partition)
+            && !self.table.layout.value.format.expects_several_tables()
+    }
 
-        decoded.drop_old_rows(&self.table.layout.primary_key, end);
-        // The tombstone of a former key has no row left to delete.
+    /// Passes the kept tombstones of a former key, which have no row left to delete.
+    pub(super) fn drop_unusable_tombstones(&self, partition: usize, decoded: &mut Decoded) {
+        let end = self.end(partition);
         decoded.tolerated.retain(|(offset, outcome)| {
             *offset >= end
                 || !matches!(outcome, Outcome::Skipped(it) if it.cause == UNUSABLE_TOMBSTONE)
@@ -192,28 +196,30 @@ impl CurrentRows {
     }
 }
 
+/// Whether a record lacks the key of a row, as a `TRUNCATE` does.
+fn names_no_row(record: &Record<'_>) -> bool {
+    record
+        .key
+        .is_none_or(|it| it.starts_with(br#"{"__truncated":"#))
+}
+
 impl Search {
+    fn is_truncation(&mut self, partition: &TopicPartition, entry: &Entry<'_>) -> bool {
+        let decoder = self.decoder.as_mut().or(self.keys.as_mut());
+        // The job itself reports a record that it cannot decode.
+        let decoded = decoder
+            .filter(|_| names_no_row(&entry.0))
+            .and_then(|it| it.decode(partition, &[*entry]).ok());
+        decoded.is_some_and(|it| !it.truncations.is_empty())
+    }
+
     fn note(
         &mut self,
         table: &SecondReading,
         (index, partition): (usize, &TopicPartition),
-        entry: &Entry<'_>,
+        record: &Record<'_>,
     ) -> Result<()> {
-        let record = &entry.0;
-        if record
-            .key
-            .is_none_or(|it| it.starts_with(br#"{"__truncated":"#))
-        {
-            self.has_other_records = true;
-            // The job itself reports a record that it cannot decode.
-            let decoded = self
-                .decoder
-                .as_mut()
-                .and_then(|it| it.decode(partition, &[*entry]).ok());
-            if decoded.is_some_and(|it| !it.truncations.is_empty()) {
-                self.truncation = Some((index, record.offset.value()));
-            }
-        }
+        self.has_other_records |= names_no_row(record);
         let Some(key) = record.key else {
             return Ok(());
         };

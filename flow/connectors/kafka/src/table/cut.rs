@@ -56,7 +56,9 @@ impl KafkaSource {
 
         let is_wanted = match table.lacks_key() {
             true => self.any(|it| it.notes.goes_by_record_keys),
-            false => self.wants_current_rows && self.any(|it| it.notes.backfill_until.is_some()),
+            false => {
+                table.wants_current_rows.get() && self.any(|it| it.notes.backfill_until.is_some())
+            }
         };
         if is_wanted && topic.is_some() {
             let extents = self
@@ -80,11 +82,9 @@ impl KafkaSource {
         Ok(())
     }
 
-    /// Whether the job needs only the last record of each key.
-    pub(super) fn goes_by_key(&self) -> bool {
-        self.wants_current_rows
-            && !self.table.lacks_key()
-            && self.table.scan.topics.single().is_some()
+    /// Whether the job reads no old rows, and passes a bad record once a later one has corrected it.
+    pub(super) fn awaits_corrections(&self) -> bool {
+        self.table.goes_by_key() && !self.needs_old_rows
     }
 
     /// Leaves out the unread records that later ones supersede, as a compaction would. A bad record
@@ -119,7 +119,7 @@ impl KafkaSource {
         if entries.iter().any(is_of_snapshot) {
             own.first_end = own.end_offset;
         }
-        if self.wants_current_rows && own.notes.backfill_until.is_none() {
+        if self.table.wants_current_rows.get() && own.notes.backfill_until.is_none() {
             self.used_columns.note(entries, decoded);
         }
     }

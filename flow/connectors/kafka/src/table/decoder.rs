@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use flow_connector_api::table::spread;
 use flow_format::change_event::is_truncation;
 use flow_format::{Decoder, Fault, HeaderIds, Outcome, RecordError, TextDecoder, text_or_hex};
-use flow_model::{Kind, Need, Row, Value};
+use flow_model::{Changelog, Kind, Need, Row, Value};
 use thalweg_client::TopicPartition;
 use thalweg_model::batch::{BatchHeader, Record, TimestampType};
 
@@ -51,7 +51,7 @@ impl Decoded {
     }
 
     /// Turns the updates before `end` into insertions. An old row with another `key` is deleted.
-    pub(super) fn drop_old_rows(&mut self, key: &[usize], end: i64) {
+    fn drop_old_rows(&mut self, key: &[usize], end: i64) {
         let rows = std::mem::take(&mut self.rows).into_iter();
         let mut rows = rows.zip(std::mem::take(&mut self.offsets)).peekable();
         while let Some((mut row, offset)) = rows.next() {
@@ -87,8 +87,10 @@ pub(super) struct RecordDecoder {
     keys: Vec<Row>,
     /// The decoder of values; `None` if each record is a row, and no column needs the value.
     value: Option<Decoder>,
-    /// Takes its place for the change events whose old rows are bad.
+    /// Takes its place before `old_rows_from`, and reads only the key of an old row.
     of_new_rows: Option<Decoder>,
+    /// The offset from which changes keep their old rows, if the format has any.
+    old_rows_from: Option<i64>,
     primary_key: Vec<usize>,
     has_row_per_record: bool,
     text: Option<TextDecoder>,
@@ -130,6 +132,7 @@ impl RecordDecoder {
             keys: Vec::new(),
             value: decoder(&layout.value),
             of_new_rows: None,
+            old_rows_from: (layout.value.format.changelog() == Changelog::Retract).then_some(0),
             primary_key: layout.primary_key.clone(),
             value_columns: layout.value.columns.clone(),
             appended_columns: layout
@@ -161,8 +164,16 @@ impl RecordDecoder {
         }
     }
 
-    /// Promises that the caller fails at each rejected record that no later one supersedes.
-    pub(super) fn await_corrections(&mut self) {
+    /// Makes the changes before an offset insertions and deletions by key. Their old rows are not
+    /// decoded, because the change that corrects a bad value still has that value in its old row.
+    pub(super) fn skip_old_rows_before(&mut self, offset: i64) {
+        self.old_rows_from = self.old_rows_from.and(Some(offset));
+    }
+
+    /// Prepares it for a caller that needs only the last row of each key. That caller deals with each
+    /// rejected record that no later one supersedes.
+    pub(super) fn go_by_key(&mut self) {
+        self.skip_old_rows_before(i64::MAX);
         // No record corrects the fault of a registry.
         self.awaits_corrections = self.header_ids.iter().all(Option::is_none);
     }
@@ -211,10 +222,12 @@ impl RecordDecoder {
         };
         let value_is_row =
             self.key.is_none() && !self.is_upsert && self.value_columns.len() == self.width;
+        let old_rows_from = self.old_rows_from.unwrap_or(0);
         for entry in entries {
             let offset = entry.0.offset.value();
             prefetch::behind(entry.0.value.unwrap_or_default());
-            let result = match (&self.value, entry.0.value) {
+            let of_new_rows = self.of_new_rows.as_ref().filter(|_| offset < old_rows_from);
+            let result = match (of_new_rows.or(self.value.as_ref()), entry.0.value) {
                 (Some(decoder), Some(value)) if value_is_row => match &mut self.header_ids[1] {
                     None => decoder.read(value, &mut decoded.rows),
                     Some(ids) => (ids.prefixed(id_header(false, &entry.0), value))
@@ -245,34 +258,14 @@ impl RecordDecoder {
                 }
             }
         }
-        Ok(decoded)
-    }
-
-    /// Reads rejected changes again without their old rows, if the caller `needs_no_old_row`. The
-    /// update that corrects a bad value still has that value in its old row.
-    pub(super) fn retry_updates(
-        &mut self,
-        partition: &TopicPartition,
-        entries: &[Entry<'_>],
-        decoded: &mut Decoded,
-        needs_no_old_row: impl Fn(&Record<'_>) -> bool,
-    ) -> Result<(), RecordError> {
-        for (offset, cause) in std::mem::take(&mut decoded.rejected) {
-            let entry = entries[entries.partition_point(|it| it.0.offset.value() < offset)];
-            if self.of_new_rows.is_none() || !needs_no_old_row(&entry.0) {
-                decoded.rejected.push((offset, cause));
-                continue;
-            }
-            std::mem::swap(&mut self.value, &mut self.of_new_rows);
-            let again = self.decode(partition, &[entry]);
-            std::mem::swap(&mut self.value, &mut self.of_new_rows);
-            let mut again = again?;
-            again.drop_old_rows(&self.primary_key, i64::MAX);
-            decoded.insert(offset, again.rows);
-            decoded.rejected.extend(again.rejected);
-            decoded.tolerated.extend(again.tolerated);
+        if decoded
+            .offsets
+            .first()
+            .is_some_and(|it| *it < old_rows_from)
+        {
+            decoded.drop_old_rows(&self.primary_key, old_rows_from);
         }
-        Ok(())
+        Ok(decoded)
     }
 
     fn decode_record(
@@ -296,6 +289,8 @@ impl RecordDecoder {
             }
         }
         let is_deletion = self.is_upsert && record.value.is_none();
+        let skips_old_row = Some(record.offset.value()) < self.old_rows_from;
+        let of_new_rows = self.of_new_rows.as_ref().filter(|_| skips_old_row);
         if is_deletion {
             rows.extend(self.keys.first().map(|_| Row {
                 kind: Kind::Delete,
@@ -303,7 +298,7 @@ impl RecordDecoder {
             }));
         } else if self.has_row_per_record && (self.value.is_none() || record.value.is_none()) {
             rows.push(Row::insert(vec![Value::Null; self.value_columns.len()]));
-        } else if let Some(decoder) = &self.value {
+        } else if let Some(decoder) = of_new_rows.or(self.value.as_ref()) {
             outcome = match (outcome, read(decoder, value.as_deref(), rows)?) {
                 // The row of the value remains, without its key.
                 (Outcome::Skipped(cause), Outcome::Read) => Outcome::Incomplete(cause),

@@ -1,5 +1,6 @@
 //! What a source needs to read its topics a second time, beside its fetch task.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,8 @@ pub(super) struct SecondReading {
     pub(super) needs: Vec<Need>,
     /// The columns that get a record's timestamp in a deletion that has only its key.
     pub(super) time_columns: Vec<usize>,
+    /// Whether the job's results depend only on the table's current rows.
+    pub(super) wants_current_rows: Cell<bool>,
 }
 
 impl SecondReading {
@@ -56,6 +59,11 @@ impl SecondReading {
         self.layout.primary_key.is_empty() && !self.layout.is_upsert
     }
 
+    /// Whether the job needs only the last record of each key.
+    pub(super) fn goes_by_key(&self) -> bool {
+        self.wants_current_rows.get() && !self.lacks_key() && self.scan.topics.single().is_some()
+    }
+
     pub(super) fn judge(&self, evidence: Evidence, obstacle: &Obstacle) -> Verdict {
         Consumer::Job.judge(
             &format!("`{}`", self.name),
@@ -65,13 +73,18 @@ impl SecondReading {
         )
     }
 
-    /// Returns a decoder for the used columns and the primary key.
+    /// Returns a decoder for the used columns and the primary key. It passes the records that the job
+    /// has passed.
     pub(super) fn decoder(&self) -> RecordDecoder {
         let mut needs = self.needs.clone();
         for column in &self.layout.primary_key {
             needs[*column] = Need::All;
         }
-        RecordDecoder::of_events(&self.layout, &needs)
+        let mut decoder = RecordDecoder::of_events(&self.layout, &needs);
+        if self.goes_by_key() {
+            decoder.go_by_key();
+        }
+        decoder
     }
 
     /// Looks up an offset of each partition, and returns them in the same order.

@@ -1,5 +1,6 @@
 //! Reads topics as a table.
 
+use std::cell::Cell;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -100,8 +101,8 @@ pub(crate) struct KafkaSource {
     truncations: Truncations,
     pub(super) repairs: Option<Repairs>,
     pub(super) opening: Option<Opening>,
-    /// Whether the job's results depend only on the table's current rows.
-    pub(super) wants_current_rows: bool,
+    /// Whether the job may pass on the old row of a change, instead of one that it has stored.
+    pub(super) needs_old_rows: bool,
     /// Whether the last read has ended before a bad record that a later one may correct.
     is_search_due: bool,
     pub(super) used_columns: UsedColumns,
@@ -181,6 +182,7 @@ impl KafkaSource {
             scan: scan.clone(),
             needs: source.needs.clone(),
             time_columns,
+            wants_current_rows: Cell::new(false),
         });
         let has_changes =
             source.changelog == Changelog::Retract || !source.table.primary_key.is_empty();
@@ -208,7 +210,7 @@ impl KafkaSource {
             } else {
                 Opening::Resumed
             }),
-            wants_current_rows: false,
+            needs_old_rows: source.has_untracked_rows,
             is_search_due: false,
             used_columns: UsedColumns::new(source),
             current_rows: None,
@@ -413,6 +415,15 @@ impl KafkaSource {
         let mut readers = readers
             .inspect(|(batch, _)| prefetch::start_of(batch.bytes()))
             .peekable();
+        // The job has never had the old rows of the records that a search has kept.
+        let awaits_corrections = self.awaits_corrections();
+        let old_rows_from = match awaits_corrections {
+            true => i64::MAX,
+            false => self.current_rows.as_ref().map_or(0, |it| it.end(index)),
+        };
+        for decoder in &mut self.decoders {
+            decoder.skip_old_rows_before(old_rows_from);
+        }
         let mut entries = Vec::with_capacity(self.chunk_rows);
         while readers.peek().is_some() {
             entries.clear();
@@ -440,14 +451,13 @@ impl KafkaSource {
             if let Some((first, _)) = entries.first().filter(|_| intake.is_full()) {
                 return Ok(Some(first.offset.value()));
             }
-            let (goes_by_key, searched_until) =
-                (self.goes_by_key(), self.partitions[index].searched_until);
+            let searched_until = self.partitions[index].searched_until;
             let is_searched = entries
                 .last()
                 .is_none_or(|it| it.0.offset.value() < searched_until);
             let mut decoded = match self.decode(&partition, &entries, intake) {
                 // Later records may undo the cause, such as the renaming of a column.
-                Err(error) if error.fault == Fault::Setup && goes_by_key && !is_searched => {
+                Err(error) if error.fault == Fault::Setup && awaits_corrections && !is_searched => {
                     self.is_search_due = true;
                     return Ok(Some(entries[0].0.offset.value()));
                 }
@@ -456,14 +466,9 @@ impl KafkaSource {
             if !is_recall {
                 self.check_old_rows(index, &entries, &decoded.rows, &decoded.offsets)?;
             }
-            if self.change_events.is_some() {
-                let end = self.current_rows.as_ref().map_or(0, |it| it.end(index));
-                self.decoders[0].retry_updates(&partition, &entries, &mut decoded, |it| {
-                    goes_by_key || it.offset.value() < end
-                })?;
-            }
+            self.delete_truncated_bad_rows(index, &entries, &mut decoded)?;
             if let Some((offset, _)) = decoded.rejected.first()
-                && goes_by_key
+                && awaits_corrections
                 && self.dead_letter_writer.is_none()
                 && *offset >= searched_until
             {
@@ -475,14 +480,11 @@ impl KafkaSource {
                 events.complete(&partition, &entries, &mut decoded)?;
             }
             if let Some(current) = &self.current_rows {
-                current.drop_old_rows(index, &mut decoded);
+                current.drop_unusable_tombstones(index, &mut decoded);
             }
             for offset in std::mem::take(&mut decoded.truncations) {
                 let at = entries.partition_point(|(record, _)| record.offset.value() < offset);
-                if let Some(deletions) =
-                    self.truncations
-                        .follow(&partition, &entries[at].0, goes_by_key)?
-                {
+                if let Some(deletions) = self.truncations.follow(&partition, &entries[at].0)? {
                     decoded.insert(offset, deletions);
                 } else if let Some(repairs) = &mut self.repairs {
                     repairs.on_truncation(&partition)?;
@@ -531,6 +533,31 @@ impl KafkaSource {
         let decode = |decoder: &mut RecordDecoder, chunk| decoder.decode(partition, chunk);
         let parts = engine.crew().share(&mut self.decoders, chunks, decode);
         (parts.into_iter()).try_fold(Decoded::default(), |all, next| Ok(all.append(next?)))
+    }
+
+    /// Replaces each bad record that a later `TRUNCATE` supersedes by a deletion. The job may hold an
+    /// earlier row of that key, whose own deletion the search has left out.
+    fn delete_truncated_bad_rows(
+        &self,
+        index: usize,
+        entries: &[Entry<'_>],
+        decoded: &mut Decoded,
+    ) -> Result<()> {
+        let Some((current, events)) = self.current_rows.as_ref().zip(self.change_events.as_ref())
+        else {
+            return Ok(());
+        };
+        let partition = &self.partitions[index].split.partition;
+        for (offset, cause) in std::mem::take(&mut decoded.rejected) {
+            let entry = &entries[entries.partition_point(|it| it.0.offset.value() < offset)];
+            let key = entry.0.key.filter(|_| current.is_truncated(index, offset));
+            let deletion = key.map(|key| events.deletion(partition, entry, key));
+            match deletion.transpose()?.flatten() {
+                Some(row) => decoded.insert(offset, vec![row]),
+                None => decoded.rejected.push((offset, cause)),
+            }
+        }
+        Ok(())
     }
 
     /// Counts a record that `ignore-parse-errors` has let pass. The log gets the 1st, 10th, 100th
@@ -582,7 +609,7 @@ impl KafkaSource {
     }
 
     fn reject(&mut self, partition: &TopicPartition, record: &Record, cause: &str) -> Result<()> {
-        let is_captured_row = self.goes_by_key() && self.change_events.is_some();
+        let is_captured_row = self.awaits_corrections() && self.change_events.is_some();
         let Some(writer) = &mut self.dead_letter_writer else {
             self.bad_offset = record.offset;
             if is_captured_row && record.key.is_some() {
@@ -728,8 +755,9 @@ impl Source for KafkaSource {
         }
     }
 
-    fn start_from_current_rows(&mut self) {
-        self.wants_current_rows = true;
+    fn start_from_current_rows(&mut self, needs_old_rows: bool) {
+        self.table.wants_current_rows.set(true);
+        self.needs_old_rows |= needs_old_rows;
     }
 
     fn cut(&self) -> Cut {

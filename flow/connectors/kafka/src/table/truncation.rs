@@ -98,7 +98,6 @@ impl Truncations {
         &mut self,
         partition: &TopicPartition,
         record: &Record<'_>,
-        goes_by_key: bool,
     ) -> Result<Option<Vec<Row>>> {
         let (offset, runtime) = (record.offset.value(), self.table.context.runtime.clone());
         if !runtime.block_on(has_all_records(&self.table.client, partition))? {
@@ -110,7 +109,7 @@ impl Truncations {
             partition.clone(),
             table.map(|it| it.qualified).unwrap_or_default(),
         );
-        let rows = match runtime.block_on(self.rows_before(&place, offset, goes_by_key))? {
+        let rows = match runtime.block_on(self.rows_before(&place, offset))? {
             Err(EXPIRED) if can_compare(&self.table) => return Ok(None),
             rows => rows.map_err(|cause| unfollowed(partition, offset, cause))?,
         };
@@ -133,7 +132,6 @@ impl Truncations {
         &self,
         place: &(TopicPartition, String),
         end: i64,
-        goes_by_key: bool,
     ) -> Result<Result<NetRows, &'static str>> {
         let (partition, table) = place;
         let index = partition.partition;
@@ -171,10 +169,6 @@ impl Truncations {
         };
 
         let (mut fetcher, mut decoder) = (self.table.fetcher(), self.table.decoder());
-        // Such a job has passed the records that later ones correct, and needed no old rows.
-        if goes_by_key {
-            decoder.await_corrections();
-        }
         fetcher.seek(partition.clone(), next);
         let mut events =
             ChangeEvents::new(&self.table.layout).expect("only Debezium has a TRUNCATE");
@@ -191,7 +185,6 @@ impl Truncations {
                             .is_none_or(|it| it.qualified == *table)
                     });
                     let mut decoded = decoder.decode(partition, &entries)?;
-                    decoder.retry_updates(partition, &entries, &mut decoded, |_| goes_by_key)?;
                     events.complete(partition, &entries, &mut decoded)?;
                     if decoded.drop_truncated_rows() {
                         net = Ok(NetRows::default());

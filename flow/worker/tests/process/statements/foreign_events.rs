@@ -1,10 +1,14 @@
 //! Views and queries agree on the change events of other producers, in each encoding.
 
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::Relaxed;
+
 use apache_avro::Schema;
 use apache_avro::types::Value as Datum;
 use apache_avro::writer::datum::GenericDatumWriter;
 use serde_json::{Value, json};
 use thalweg_client::http::Method;
+use thalweg_model::Timestamp;
 use thalweg_model::batch::NewRecord;
 
 use super::Cluster;
@@ -12,6 +16,8 @@ use crate::broker::{batches, record};
 
 /// The column `v` is an INT, which cannot hold this.
 const BAD: i64 = 1 << 40;
+/// The number of changes so far. Their timestamps order them across partitions.
+static SENT: AtomicI64 = AtomicI64::new(0);
 
 /// Encodes a key or a value with its id in the registry. The bad value needs a schema of its own,
 /// which is not the latest.
@@ -51,10 +57,16 @@ fn avro(cluster: &Cluster, part: &str, json: Value) -> Vec<u8> {
     bytes
 }
 
-/// Sends the change of a row to the topic that is named after its encoding.
-fn send(cluster: &Cluster, topic: &str, op: &str, rows: [Option<(i64, i64)>; 2]) {
+/// Sends a change to the topic that is named after its encoding. One without rows has no key.
+fn send(
+    cluster: &Cluster,
+    (topic, partition): (&str, i32),
+    op: &str,
+    rows: [Option<(i64, i64)>; 2],
+) {
     let [before, after] = rows.map(|it| it.map(|(k, v)| json!({"k": k, "v": v})));
-    let key = json!({"k": rows[1].or(rows[0]).unwrap().0});
+    let row = rows[1].or(rows[0]);
+    let key = json!({"k": row.unwrap_or_default().0});
     let event = json!({"before": before, "after": after, "op": op});
     let columns = ["k", "v"].map(|it| json!({"field": it, "type": "int32"}));
     let sides =
@@ -71,12 +83,12 @@ fn send(cluster: &Cluster, topic: &str, op: &str, rows: [Option<(i64, i64)>; 2])
     )];
     let headers = if topic == "plain" { &types[..] } else { &[] };
     let change = NewRecord {
-        key: Some(&key),
+        timestamp: Timestamp(record("").timestamp.0 + SENT.fetch_add(1, Relaxed)),
+        key: row.map(|_| &key[..]),
         value: Some(&value),
         headers,
-        ..record("")
     };
-    cluster.broker.send(batches(topic, 0, [change]));
+    cluster.broker.send(batches(topic, partition, [change]));
 }
 
 #[test]
@@ -84,7 +96,7 @@ fn corrected_rows_and_changed_keys_leave_nothing_behind() {
     let cluster = Cluster::start("");
     for topic in ["plain", "wrapped", "avro"] {
         cluster.broker.create(topic, 1);
-        let send = |op, before, after| send(&cluster, topic, op, [before, after]);
+        let send = |op, before, after| send(&cluster, (topic, 0), op, [before, after]);
         let query = format!("SELECT sum(k) AS k, sum(v) AS v FROM typed.{topic}");
         let create = |view: &str| {
             cluster
@@ -97,10 +109,18 @@ fn corrected_rows_and_changed_keys_leave_nothing_behind() {
             send("c", None, Some((k, 1)));
         }
         create("early");
+        cluster
+            .psql(&format!(
+                "CREATE TABLE copy_{topic} AS SELECT * FROM typed.{topic}"
+            ))
+            .succeeds();
         // This change of a key has a bad old row.
         send("u", Some((1, BAD)), Some((16, 1)));
         cluster.becomes(&format!("SELECT * FROM early_{topic}"), "30|4\n");
+        let copied = format!("SELECT k, v FROM copy_{topic} ORDER BY k");
+        cluster.becomes(&copied, "2|1\n4|1\n8|1\n16|1\n");
 
+        cluster.flow(&format!("pause copy_{topic}")).succeeds();
         cluster.flow(&format!("pause early_{topic}")).succeeds();
         send("u", Some((2, 1)), Some((2, BAD)));
         send("u", Some((2, BAD)), Some((2, 10)));
@@ -109,7 +129,9 @@ fn corrected_rows_and_changed_keys_leave_nothing_behind() {
         send("u", Some((8, 1)), Some((32, 1)));
         send("u", Some((32, 1)), Some((32, 100)));
         cluster.flow(&format!("resume early_{topic}")).succeeds();
+        cluster.flow(&format!("resume copy_{topic}")).succeeds();
         create("late");
+        cluster.becomes(&copied, "2|10\n16|1\n32|100\n");
         cluster.becomes(&query, "50|111\n");
         for view in ["early", "late"] {
             cluster.becomes(&format!("SELECT * FROM {view}_{topic}"), "50|111\n");
@@ -117,20 +139,35 @@ fn corrected_rows_and_changed_keys_leave_nothing_behind() {
     }
 }
 
+/// With one partition, a view reads the topic again. With two, it compares its keys with the topic.
 #[test]
-fn a_truncate_removes_a_row_that_was_inserted_with_a_bad_value() {
+fn a_truncate_removes_the_rows_that_have_had_bad_values() {
     let cluster = Cluster::start("");
-    cluster.broker.create("plain", 1);
-    let send = |op, before, after| send(&cluster, "plain", op, [before, after]);
-    send("c", None, Some((1, BAD)));
-    send("u", Some((1, BAD)), Some((1, 10)));
-    cluster
-        .psql("CREATE MATERIALIZED VIEW total AS SELECT sum(v) AS v FROM typed.plain")
-        .succeeds();
-    cluster.becomes("SELECT * FROM total", "10\n");
+    for (topic, partitions) in [("plain", 1), ("wrapped", 2), ("avro", 2)] {
+        cluster.broker.create(topic, partitions);
+        let change = |op, before, after| send(&cluster, (topic, 0), op, [before, after]);
+        let query = format!("SELECT sum(v) AS v FROM typed.{topic}");
+        let view = format!("SELECT * FROM total_{topic}");
+        change("c", None, Some((1, BAD)));
+        change("u", Some((1, BAD)), Some((1, 10)));
+        change("c", None, Some((2, 1)));
+        cluster
+            .psql(&format!(
+                "CREATE MATERIALIZED VIEW total_{topic} AS {query}"
+            ))
+            .succeeds();
+        cluster.becomes(&view, "11\n");
 
-    let truncate = record(r#"{"before": null, "after": null, "op": "t"}"#);
-    cluster.broker.send(batches("plain", 0, [truncate]));
-    send("c", None, Some((2, 1)));
-    cluster.becomes("SELECT * FROM total", "1\n");
+        cluster.flow(&format!("pause total_{topic}")).succeeds();
+        if partitions == 1 {
+            // Only the TRUNCATE corrects this row, and the view holds its predecessor.
+            change("d", Some((2, 1)), None);
+            change("c", None, Some((2, BAD)));
+        }
+        send(&cluster, (topic, partitions - 1), "t", [None, None]);
+        change("c", None, Some((3, 100)));
+        cluster.flow(&format!("resume total_{topic}")).succeeds();
+        cluster.becomes(&view, "100\n");
+        cluster.becomes(&query, "100\n");
+    }
 }
