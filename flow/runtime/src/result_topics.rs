@@ -9,7 +9,8 @@ use flow_state::{Error, Result};
 use thalweg_client::{Client, NewTopic, OffsetAt, Topic};
 
 use crate::catalog::created::CreatedTopic;
-use crate::catalog::stored::announce_topic;
+use crate::catalog::records::Records;
+use crate::catalog::stored::{TableStates, announce_topic};
 use crate::job::Job;
 use crate::retention::{self, own_configs};
 use crate::state::changelog;
@@ -20,6 +21,28 @@ use crate::state::tables::{PublishedTable, PublishedTables};
 fn result_tables(job: &Job) -> impl Iterator<Item = &Table> {
     let tables = job.plan.sinks.iter().map(|sink| &sink.table);
     tables.filter(|table| kafka::owns_topic(table) && kafka::lacks_servers(&table.options))
+}
+
+/// Returns the topics in which a job stores its results.
+#[doc(hidden)]
+pub fn names(job: &Job) -> Vec<String> {
+    let names = result_tables(job).filter_map(|it| it.options.get("topic"));
+    names.map(str::to_owned).collect()
+}
+
+/// Keeps a topic that was created for a job's result from passing for an empty table until a worker
+/// starts that job.
+#[doc(hidden)]
+pub async fn announce_if_unused(client: &Arc<Client>, topic: &str, job: &str) -> Result<()> {
+    let records = Records::new(Arc::clone(client), 0);
+    let ranges = records.extent(topic, OffsetAt::Earliest).await?.ranges;
+    if !ranges.is_empty()
+        && ranges.values().all(|it| it.end == 0)
+        && TableStates::read(client, topic).await? == TableStates::default()
+    {
+        announce_topic(client, topic, job).await;
+    }
+    Ok(())
 }
 
 /// Whether a job stores a result in a topic of its own.

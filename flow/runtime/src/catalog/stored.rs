@@ -227,12 +227,34 @@ pub(super) async fn read(client: &Client, topic: Option<&str>) -> Result<BTreeMa
         .collect())
 }
 
-/// Returns the states of a topic and of all from which it is computed, by topic.
-pub async fn states(client: &Client, topic: &str) -> Result<BTreeMap<String, State>> {
-    let all = client.table_entries(Some(topic)).await?.into_iter();
-    Ok(all
-        .filter_map(|(topic, entries)| Some((topic, state_of(&entries)?)))
-        .collect())
+/// What the brokers tell the reader of one table.
+#[derive(Default, PartialEq)]
+pub struct TableStates {
+    /// The states of its topic and of all from which that is computed, by topic.
+    pub states: BTreeMap<String, State>,
+    /// The text of its definition.
+    pub definition: Option<String>,
+}
+
+impl TableStates {
+    /// Asks the brokers.
+    pub async fn read(client: &Client, topic: &str) -> Result<Self> {
+        let mut all = client.table_entries(Some(topic)).await?;
+        let definition = all.get_mut(topic).and_then(|it| it.remove(DEFINITION));
+        let states = all
+            .into_iter()
+            .filter_map(|(topic, entries)| Some((topic, state_of(&entries)?)));
+        Ok(Self {
+            states: states.collect(),
+            definition,
+        })
+    }
+
+    /// Returns the job that the definition names as the writer, unless that is retired.
+    pub fn defined_writer(&self) -> Option<Writer> {
+        let definition: Definition = serde_json::from_str(self.definition.as_ref()?).ok()?;
+        definition.writer.filter(|_| !definition.is_retired)
+    }
 }
 
 /// Returns the captured table that a topic has, and the time at which it was like that.

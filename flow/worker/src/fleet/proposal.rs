@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use flow_runtime::change::{ChangeFlags, ChangePlan, Reset, ResetRecord, plan_change};
 use flow_runtime::job::Job;
+use flow_runtime::result_topics;
 use flow_runtime::retention::expired_inputs;
 use flow_runtime::script::Script;
 use flow_runtime::state::changelog;
@@ -30,6 +31,7 @@ pub(crate) struct Proposal {
     pub(crate) is_unchanged: bool,
     pub(crate) dependents: Dependents,
     name: String,
+    result_topics: Vec<String>,
     deployed: Option<Deployment>,
     reset: Option<Reset>,
 }
@@ -122,6 +124,7 @@ impl Proposal {
             is_unchanged: is_unchanged && *flags == ChangeFlags::default(),
             exists: deployed.is_some(),
             name: name.clone(),
+            result_topics: result_topics::names(&job),
             dependents,
             plan,
             deployment,
@@ -186,6 +189,10 @@ impl Proposal {
                 registry.write(jobs_topic(), &self.name, None).await?;
             }
             reset.apply(&registry.client, cluster).await?;
+        }
+        for topic in self.result_topics.iter().filter(|_| !self.exists) {
+            // The user who deploys a job needs no right on its topics.
+            let _ = result_topics::announce_if_unused(&registry.client, topic, &self.name).await;
         }
         registry.change(&self.name, self.deployment, event).await
     }

@@ -9,6 +9,7 @@ use flow_kafka::table::{lacks_servers, registry};
 use flow_plan::Plan;
 use flow_query::{Catalog, Moment, RecordBatch, Table, TableName, View, ViewKind, ViewText};
 use flow_runtime::catalog::records::Records;
+use flow_runtime::catalog::stored::TableStates;
 use flow_runtime::catalog::{self, JobTableEntry, Rights, TOPICS_SCHEMA, is_internal, lock};
 use flow_runtime::retention::{Losses, expired_inputs};
 use flow_sql::TYPED_SCHEMA;
@@ -19,10 +20,11 @@ use thalweg_client::OffsetAt;
 use thalweg_model::acl::Operation;
 use tokio::sync::OnceCell;
 
+use super::checked_table::{CheckedTable, SeenStates};
 use super::definitions;
 use super::job_states::JobStates;
 use super::job_table::JobTable;
-use super::notices::{Chain, NOTICE_TIMEOUT, RecentReports};
+use super::notices::{Chain, NOTICE_TIMEOUT, RecentReports, states_after_backfill};
 use super::permissions::{allows, require_read};
 use super::row_store::LazyStore;
 use super::topic_table::{Learned, TopicTable};
@@ -45,8 +47,6 @@ struct Listing {
     read_at: Option<Instant>,
     /// A list that was requested before this time may lack a change.
     expired_at: Option<Instant>,
-    /// The time of the last state that a query has seen, by topic.
-    states: BTreeMap<String, i64>,
 }
 
 /// Connects at its first use.
@@ -58,6 +58,7 @@ pub(super) struct ClusterCatalog {
     records: OnceCell<Arc<Records>>,
     store: Arc<LazyStore>,
     listing: Mutex<Listing>,
+    seen: Arc<SeenStates>,
     reports: RecentReports,
     /// The worker's own catalog, whose reports tell a user without a right on them of a lost worker.
     of_worker: Option<Arc<Self>>,
@@ -76,6 +77,7 @@ impl ClusterCatalog {
             records: OnceCell::new(),
             store: LazyStore::new(store_bytes),
             listing: Mutex::default(),
+            seen: Arc::default(),
             reports: RecentReports::default(),
             of_worker: None,
             turns: Arc::default(),
@@ -104,9 +106,8 @@ impl ClusterCatalog {
     }
 
     /// A table with a new state may have a new definition, without which its records would be misread.
-    fn expire_at_new_state(&self, topic: &str, at_ms: i64) {
-        let known = lock(&self.listing).states.insert(topic.to_owned(), at_ms);
-        if known != Some(at_ms) {
+    fn expire_at_new_state(&self) {
+        if self.seen.take_change() {
             self.expire();
         }
     }
@@ -133,7 +134,14 @@ impl ClusterCatalog {
         moment: Moment,
     ) -> Result<Vec<String>> {
         let client = &self.records().await?.client;
-        if rights.is_some_and(|it| !it.topics.contains(topic))
+        let seen = self
+            .seen
+            .get(topic)
+            .filter(|it| moment == Moment::After && it.states.contains_key(topic));
+        // The scans of a table that has a state check it themselves, and note what they have found.
+        let is_plain = |it: &Arc<TableStates>| it.states.values().all(|it| it.caveats.is_empty());
+        if seen.as_ref().is_some_and(is_plain)
+            || rights.is_some_and(|it| !it.topics.contains(topic))
             || (self.checks_rights && !allows(client, Operation::Read, topic).await?)
         {
             return Ok(Vec::new());
@@ -152,10 +160,17 @@ impl ClusterCatalog {
                         Entry::Job(..) | Entry::Topic(_) => None,
                     }),
             );
-        let mut chain = Chain::read(client, topic, writers, rights, moment).await?;
-        if let Some(at_ms) = chain.stored_at_ms {
-            self.expire_at_new_state(topic, at_ms);
-        }
+        let stored = match (seen, moment) {
+            (Some(seen), _) => seen,
+            (None, Moment::After) => Arc::new(TableStates::read(client, topic).await?),
+            (None, Moment::Before) => {
+                let stored = Arc::new(states_after_backfill(client, topic).await?);
+                self.seen.set(topic, &stored);
+                self.expire_at_new_state();
+                stored
+            }
+        };
+        let mut chain = Chain::new(topic, &stored, &writers, rights);
         if let Some(worker) = &self.of_worker {
             chain.identify(&worker.records().await?.client).await?;
         }
@@ -163,21 +178,18 @@ impl ClusterCatalog {
         if !chain.has_writer() && !is_table && !may_await_job {
             return Ok(Vec::new());
         }
-        let mut reports = self.reports.get(client, !chain.is_stored()).await;
+        let mut reports = self.reports.get(client, !chain.is_stored).await;
         let shows_causes =
             reports.is_some() && rights.is_none_or(|it| it.topics.contains(status_topic()));
         if let Some(worker) = self.of_worker.as_ref().filter(|_| reports.is_none()) {
             reports = worker
                 .reports
-                .get(&worker.records().await?.client, !chain.is_stored())
+                .get(&worker.records().await?.client, !chain.is_stored)
                 .await;
         }
-        if may_await_job {
-            match reports.as_deref().and_then(|it| it.creator_of(topic)) {
-                Some(job) => chain.expect(job),
-                None if is_table => {}
-                None => return Ok(Vec::new()),
-            }
+        let pending = reports.as_deref().filter(|_| may_await_job);
+        if let Some(job) = pending.and_then(|it| it.creator_of(topic)) {
+            chain.expect(job);
         }
         Ok(chain.notices(table, reports.as_deref(), shows_causes))
     }
@@ -215,14 +227,18 @@ impl ClusterCatalog {
         notice
     }
 
-    /// Returns the notice for a table whose first records have expired. A topic of events has none.
-    async fn loss_of_table(&self, rights: Option<&Rights>, name: &TableName) -> Option<String> {
+    /// Returns the entry of a table as a statement names it.
+    fn entry(&self, name: &TableName) -> Option<Entry> {
         let mut listed = name.clone();
         if name.is_topic {
             TOPICS_SCHEMA.clone_into(&mut listed.schema);
         }
-        let entry = lock(&self.listing).entries.get(&listed).cloned()?;
-        match entry {
+        lock(&self.listing).entries.get(&listed).cloned()
+    }
+
+    /// Returns the notice for a table whose first records have expired. A topic of events has none.
+    async fn loss_of_table(&self, rights: Option<&Rights>, name: &TableName) -> Option<String> {
+        match self.entry(name)? {
             Entry::Job(table, _) => {
                 let published = &table.published;
                 let is_table = published.owns_topic() || published.has_changes();
@@ -233,12 +249,18 @@ impl ClusterCatalog {
             Entry::Topic(learned) => {
                 let (topic, records) = (&name.name, self.records().await.ok()?);
                 let notice = self.loss_of_topic(topic).await?;
-                let table =
-                    TopicTable::open(records, &self.cluster, topic, learned, rights, &self.store);
+                let table = TopicTable::open(
+                    records,
+                    &self.cluster,
+                    topic,
+                    Arc::clone(&learned),
+                    rights,
+                    &self.store,
+                );
                 let table = table.await.ok()?;
                 // A table without any record left has no columns.
                 let is_gone = name.schema == TYPED_SCHEMA && table.typed().is_none();
-                (table.has_changes || is_gone).then_some(notice)
+                (learned.has_changes() || is_gone).then_some(notice)
             }
         }
     }
@@ -249,18 +271,17 @@ impl ClusterCatalog {
         name: &TableName,
         moment: Moment,
     ) -> Vec<String> {
-        let topic = match lock(&self.listing).entries.get(name) {
-            Some(Entry::Job(table, _)) => table.published.topic().unwrap_or_default().to_owned(),
-            Some(Entry::Topic(_)) | None => name.name.clone(),
+        let (topic, has_changes) = match self.entry(name) {
+            Some(Entry::Job(table, _)) => (
+                table.published.topic().unwrap_or_default().to_owned(),
+                false,
+            ),
+            Some(Entry::Topic(learned)) => (name.name.clone(), learned.has_changes()),
+            None => (name.name.clone(), false),
         };
+        let is_table = name.schema == TYPED_SCHEMA || (has_changes && name.schema != TOPICS_SCHEMA);
         let mut notices = self
-            .notices_or_doubt(
-                rights,
-                &topic,
-                &name.name,
-                name.schema == TYPED_SCHEMA,
-                moment,
-            )
+            .notices_or_doubt(rights, &topic, &name.name, is_table, moment)
             .await;
         let loss = tokio::time::timeout(NOTICE_TIMEOUT, self.loss_of_table(rights, name));
         notices.extend(loss.await.ok().flatten());
@@ -308,10 +329,7 @@ impl ClusterCatalog {
     async fn refresh(&self) -> Result<()> {
         let started = clock::now();
         let (topics, tables) = catalog::readable(&self.records().await?.client).await?;
-        let existing = std::collections::BTreeSet::from_iter(&topics);
-        lock(&self.listing)
-            .states
-            .retain(|it, _| existing.contains(it));
+        self.seen.retain(&topics.iter().collect());
         let topics = topics.into_iter().map(|name| {
             let schema = TOPICS_SCHEMA.to_owned();
             let name = TableName {
@@ -380,6 +398,7 @@ impl ClusterCatalog {
 #[async_trait]
 impl Catalog for ClusterCatalog {
     async fn list(&self, may_be_stale: bool) -> flow_query::Result<Vec<TableName>> {
+        self.expire_at_new_state();
         let read_at = lock(&self.listing).read_at;
         if !may_be_stale || read_at.is_none_or(|at| at.elapsed() > LISTING_AGE_MAX) {
             self.refresh().await?;
@@ -507,6 +526,7 @@ impl ClusterCatalog {
         entry: Option<Entry>,
         rights: Option<&Rights>,
     ) -> flow_query::Result<Arc<dyn Table>> {
+        let client = Arc::clone(&self.records().await?.client);
         match entry.ok_or_else(|| Error::from(format!("table `{name}` was deleted")))? {
             Entry::Topic(learned) => {
                 let table = TopicTable::open(
@@ -517,7 +537,8 @@ impl ClusterCatalog {
                     rights,
                     &self.store,
                 );
-                Ok(Arc::new(table.await.map_err(|error| error.in_table(name))?))
+                let table = Arc::new(table.await.map_err(|error| error.in_table(name))?);
+                Ok(CheckedTable::of(table, &client, name, &self.seen))
             }
             Entry::Job(entry, _) if let Some(view) = entry.view.clone() => {
                 let view = view.map_err(|cause| {
@@ -534,7 +555,13 @@ impl ClusterCatalog {
             }
             Entry::Job(entry, opened) => {
                 let table = opened.get_or_try_init(|| self.job_table(&entry)).await;
-                Ok(table.map_err(|error| error.in_table(name))?.clone())
+                let table = table.map_err(|error| error.in_table(name))?;
+                Ok(CheckedTable::of(
+                    table.clone(),
+                    &client,
+                    &table.topic,
+                    &self.seen,
+                ))
             }
         }
     }

@@ -4,6 +4,7 @@
 mod catalog;
 mod change_table;
 mod changes;
+mod checked_table;
 mod cluster_users;
 mod console;
 mod declared;

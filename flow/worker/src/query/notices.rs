@@ -7,9 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flow_query::Moment;
 use flow_runtime::catalog::Rights;
-use flow_runtime::catalog::stored::{self, Activity, Caveats, STARTING, State, Writer};
+use flow_runtime::catalog::stored::{Activity, Caveats, STARTING, State, TableStates, Writer};
 use flow_runtime::job::Phase;
 use flow_state::{Result, clock};
 use thalweg_client::Client;
@@ -65,6 +64,25 @@ impl RecentReports {
     }
 }
 
+/// Reads the stored states of a table, and waits for a backfill that has only just begun. A table has
+/// not yet caught up when its input completes, so nothing waits for that input.
+pub(super) async fn states_after_backfill(client: &Client, topic: &str) -> Result<TableStates> {
+    let may_complete_soon = |it: &State| {
+        it.activity == Activity::Running
+            && it.caveats.incomplete.is_some()
+            && clock::now_ms().saturating_sub(it.at_ms) < BACKFILL_WAIT_MS
+    };
+    let mut stored = TableStates::read(client, topic).await?;
+    for _ in 0..BACKFILL_WAIT_MS / BACKFILL_POLL_MS {
+        if !stored.states.get(topic).is_some_and(may_complete_soon) {
+            break;
+        }
+        sleep(Duration::from_millis(BACKFILL_POLL_MS.unsigned_abs())).await;
+        stored = TableStates::read(client, topic).await?;
+    }
+    Ok(stored)
+}
+
 /// The jobs on which one table depends.
 pub(super) struct Chain {
     topic: String,
@@ -74,35 +92,24 @@ pub(super) struct Chain {
     writers: BTreeSet<Writer>,
     /// The jobs whose tables the reader may know of.
     named: BTreeSet<Writer>,
-    /// When the state of the topic itself was stored, if it has one.
-    pub(super) stored_at_ms: Option<i64>,
+    /// Whether the topic itself has a state.
+    pub(super) is_stored: bool,
+    /// The job that should have stored that state, if it is missing.
+    unannounced: Option<Writer>,
 }
 
 impl Chain {
-    /// Reads the stored states. Before a query, it waits for a backfill that has only just begun.
-    pub(super) async fn read(
-        client: &Client,
+    pub(super) fn new(
         topic: &str,
-        known_writers: Vec<String>,
+        stored: &TableStates,
+        known_writers: &[String],
         rights: Option<&Rights>,
-        moment: Moment,
-    ) -> Result<Self> {
-        let may_complete_soon = |it: &State| {
-            it.activity == Activity::Running
-                && it.caveats.incomplete.is_some()
-                && clock::now_ms().saturating_sub(it.at_ms) < BACKFILL_WAIT_MS
-        };
-        let mut states = stored::states(client, topic).await?;
-        for _ in 0..BACKFILL_WAIT_MS / BACKFILL_POLL_MS {
-            // A table has not yet caught up when its input completes, so the notice of that input stays.
-            if moment == Moment::After || !states.get(topic).is_some_and(may_complete_soon) {
-                break;
-            }
-            sleep(Duration::from_millis(BACKFILL_POLL_MS.unsigned_abs())).await;
-            states = stored::states(client, topic).await?;
-        }
-        let stored_at_ms = states.get(topic).map(|it| it.at_ms);
+    ) -> Self {
+        let states = &stored.states;
+        let is_stored = states.contains_key(topic);
+        let unannounced = (!is_stored).then(|| stored.defined_writer()).flatten();
         let own = states.get(topic).map(|it| it.writer.clone());
+        let own = own.or_else(|| unannounced.clone());
         let others = known_writers
             .iter()
             .filter(|job| own.as_ref().is_none_or(|it| it.job != **job));
@@ -113,24 +120,26 @@ impl Chain {
         let named = visible.map(|it| it.1.writer.clone()).collect();
         let mut jobs = BTreeMap::from_iter(writers.iter().map(|it| (it.clone(), None)));
         // A source has one state for all its tables, except for those that it has lost.
-        let mut states = Vec::from_iter(states.into_values());
+        let mut states = Vec::from_iter(states.values().cloned());
         states.sort_by_key(|it| it.activity == Activity::Retired);
         jobs.extend(states.into_iter().map(|it| (it.writer.clone(), Some(it))));
-        Ok(Self {
+        Self {
             topic: topic.to_owned(),
             jobs,
             writers,
             named,
-            stored_at_ms,
-        })
+            is_stored,
+            unannounced,
+        }
     }
 
     /// Learns from the worker which jobs the brokers have hidden, since only reports tell soon of a
     /// lost worker. The reader still does not get their names.
     pub(super) async fn identify(&mut self, worker: &Client) -> Result<()> {
         if self.jobs.keys().any(Writer::is_hidden) {
-            let seen = Self::read(worker, &self.topic, Vec::new(), None, Moment::After).await?;
-            if seen.is_stored() && allows(worker, Operation::Read, &self.topic).await? {
+            let stored = TableStates::read(worker, &self.topic).await?;
+            let seen = Self::new(&self.topic, &stored, &[], None);
+            if seen.is_stored && allows(worker, Operation::Read, &self.topic).await? {
                 self.jobs.retain(|job, _| !job.is_hidden());
                 for (job, state) in seen.jobs {
                     self.jobs.entry(job).or_insert(state);
@@ -138,10 +147,6 @@ impl Chain {
             }
         }
         Ok(())
-    }
-
-    pub(super) fn is_stored(&self) -> bool {
-        self.stored_at_ms.is_some()
     }
 
     /// Adds a deployed job that will compute the table, and that no worker has started yet.
@@ -178,7 +183,7 @@ impl Chain {
         pool: Option<&JobStates>,
         shows_causes: bool,
     ) -> Vec<String> {
-        if let Some(pool) = pool.filter(|_| !self.is_stored()) {
+        if let Some(pool) = pool.filter(|_| !self.is_stored) {
             self.add_reported(pool.reports());
         }
         let is_named = |job: &Writer| {
@@ -209,6 +214,10 @@ impl Chain {
                 }
                 _ => (stop, None, report.and_then(|it| it.status.error.clone())),
             };
+            let is_unknown = self.unannounced.as_ref() == Some(job)
+                && state.is_none()
+                && report.is_none()
+                && stop.is_none();
             let shown = |cause: Option<String>| {
                 cause
                     .filter(|_| shows_causes)
@@ -229,6 +238,9 @@ impl Chain {
             notices.extend(
                 stop.map(|how| format!("{job} {how}, so table `{table}` {effect}{}", shown(cause))),
             );
+            notices.extend(is_unknown.then(|| {
+                format!("{job} has not stored its state, so table `{table}` may not be current")
+            }));
 
             let Caveats {
                 incomplete,

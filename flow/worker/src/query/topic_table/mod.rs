@@ -36,6 +36,14 @@ const ADVICE: &str = "or repeat the query in this session, which now infers one"
 pub(super) struct Learned {
     sample: Mutex<Sample>,
     rows: SharedCopy,
+    has_changes: Mutex<bool>,
+}
+
+impl Learned {
+    /// Whether the topic had change events when it was last opened.
+    pub(super) fn has_changes(&self) -> bool {
+        *lock(&self.has_changes)
+    }
 }
 
 /// A topic as queries read it.
@@ -49,8 +57,6 @@ pub(super) struct TopicTable {
     /// The number of the first fields that were inferred from JSON values.
     sampled_width: usize,
     typed: Option<Arc<dyn Table>>,
-    /// Whether `typed` has the current rows of change events.
-    pub(super) has_changes: bool,
 }
 
 impl TopicTable {
@@ -79,7 +85,6 @@ impl TopicTable {
                 ambiguity: None,
                 sampled_width: 0,
                 typed: None,
-                has_changes: false,
             })
         };
         let typed: Option<Arc<dyn Table>> = match definition.typed.as_ref().map(bind) {
@@ -95,10 +100,11 @@ impl TopicTable {
             ))),
             None => None,
         };
+        let has_changes =
+            (definition.typed.iter()).any(|it| it.options.get(ROW_PER_RECORD).is_none());
+        *lock(&learned.has_changes) = has_changes;
         Ok(Self {
             typed,
-            has_changes: (definition.typed.iter())
-                .any(|it| it.options.get(ROW_PER_RECORD).is_none()),
             ambiguity: definition.ambiguity,
             sampled_width: if definition.is_sampled {
                 definition.value_width

@@ -7,6 +7,7 @@ use serde_json::Value;
 use thalweg_client::Producer;
 use thalweg_client::tables::{DEFINITION, STATE};
 use thalweg_model::batch::NewRecord;
+use tokio_postgres::SimpleQueryMessage;
 
 use super::{Cluster, PAYMENTS, REVENUE};
 use crate::broker::{batches, record};
@@ -96,6 +97,103 @@ fn a_deployed_table_never_passes_for_empty() {
     let mut query = Process::spawn(shell.arg("SELECT * FROM shops"));
     assert_eq!(query.exit_code(), Some(0));
     assert!(query.stderr().contains("job 'other' has not caught up"));
+    let of_other_pool = "job 'other' of pool 'idle' has not caught up";
+    cluster.becomes_with_notice("SELECT count(*) FROM shops", "0\n", of_other_pool);
+}
+
+#[test]
+fn a_scan_that_begins_after_the_notices_reads_no_incomplete_table() {
+    let cluster = Cluster::start("");
+    cluster
+        .psql(&format!("{PAYMENTS}; CREATE TABLE {REVENUE}"))
+        .succeeds();
+    let (runtime, total) = (&cluster.broker.runtime, "SELECT count(*) FROM revenue");
+    cluster.becomes(total, "2\n");
+    let url = format!("{}?user=any", cluster.postgres);
+    let connecting = tokio_postgres::connect(&url, tokio_postgres::NoTls);
+    let (client, connection) = runtime.block_on(connecting).unwrap();
+    runtime.spawn(connection);
+
+    // The cursor of a prepared statement reads nothing until it is fetched.
+    runtime.block_on(client.batch_execute("BEGIN")).unwrap();
+    for name in ["paused", "emptied"] {
+        let declare = format!("DECLARE {name} CURSOR FOR {total}");
+        runtime.block_on(client.execute(&declare, &[])).unwrap();
+    }
+    let fetch = |name: &str| -> Result<Option<String>, tokio_postgres::Error> {
+        let messages = runtime.block_on(client.simple_query(&format!("FETCH ALL FROM {name}")))?;
+        Ok(messages.iter().find_map(|it| match it {
+            SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
+            _ => None,
+        }))
+    };
+    cluster.flow("pause revenue").succeeds();
+    assert_eq!(fetch("paused").unwrap().as_deref(), Some("2"));
+
+    let script = format!("CREATE TABLE {REVENUE}");
+    cluster.workspace.write("revenue.sql", script);
+    cluster.flow("deploy revenue.sql --reset").succeeds();
+    let error = fetch("emptied").unwrap_err();
+    let error = error.as_db_error().unwrap();
+    assert_eq!(error.code().code(), "40001");
+    assert!(error.message().ends_with("repeat the query"), "{error}");
+    cluster.becomes_with_notice(total, "0\n", "table `revenue` is incomplete");
+    cluster.flow("resume revenue").succeeds();
+    cluster.becomes(total, "2\n");
+}
+
+#[test]
+fn a_table_without_a_stored_state_does_not_pass_for_current() {
+    let (cluster, server) = (
+        Cluster::start(""),
+        Postgres::start("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (7)"),
+    );
+    let read = |pool: &str, sql: &str| {
+        let shell = format!("sql{pool} -b {} -o csv -e", cluster.broker.address);
+        let mut query = Process::spawn(cluster.workspace.command(&shell).arg(sql));
+        assert_eq!(query.exit_code(), Some(0));
+        (query.stdout(), query.stderr())
+    };
+
+    // A job of release 0.5.0 has only a definition, and another pool does not get its reports.
+    cluster
+        .psql(&format!("{PAYMENTS}; CREATE TABLE {REVENUE}"))
+        .succeeds();
+    cluster.flow("pause revenue").succeeds();
+    cluster.set_entry("revenue", STATE, &Value::Null);
+    let total = || read(" --pool other", "SELECT sum(cents) AS v FROM revenue");
+    let (rows, notices) = total();
+    assert_eq!(rows, "v\n1000\n");
+    assert!(notices.contains("has not stored its state"), "{notices}");
+    cluster.flow("resume revenue").succeeds();
+    wait_until("the notice ends", || {
+        total() == (rows.clone(), String::new())
+    });
+
+    // This source fails before it opens its topic.
+    let deploy = |name: &str, database: &str| {
+        let source = format!(
+            "meta: {{name: {name}, type: postgres-source, topic: {name}}}\n\
+             postgres: {{url: '{}', tables: [t]}}",
+            server.url(database)
+        );
+        cluster.workspace.write("source.yaml", source);
+        cluster.flow("deploy source.yaml").succeeds();
+    };
+    cluster.broker.create("broken", 1);
+    deploy("broken", "missing");
+    cluster.becomes_with_notice("SELECT count(*) FROM broken", "0\n", "job 'broken'");
+
+    // Apache Kafka stores no entries, and the name of a captured topic also means its rows.
+    deploy("shop", "postgres");
+    cluster.becomes("SELECT id FROM shop", "7\n");
+    cluster.flow("pause shop").succeeds();
+    for key in [DEFINITION, STATE] {
+        cluster.set_entry("shop", key, &Value::Null);
+    }
+    let (rows, notices) = read("", "SELECT id FROM shop");
+    assert_eq!(rows, "id\n7\n");
+    assert!(notices.contains("job 'shop' is paused"), "{notices}");
 }
 
 #[test]
