@@ -51,6 +51,15 @@ impl Control {
             .await;
     }
 
+    /// Waits until the readers of the job's tables can see that it has left out bad records.
+    pub(crate) async fn announce_set_aside(&self) {
+        if !self.outputs.caveats.borrow().has_set_aside {
+            self.outputs
+                .update(|it| it.caveats.has_set_aside = true)
+                .await;
+        }
+    }
+
     pub(crate) fn set_suspected_losses(&self, losses: Vec<String>) {
         self.suspected_losses
             .send_if_modified(|known| std::mem::replace(known, losses) != *known);

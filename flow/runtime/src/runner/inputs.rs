@@ -271,6 +271,12 @@ impl Inputs {
             .any(|it| it.activity == Activity::Active)
     }
 
+    /// Whether this run has left out a bad record.
+    pub(super) fn has_set_aside(&self) -> bool {
+        self.sources()
+            .any(|(_, it)| it.dead_letters() + it.skipped() > 0)
+    }
+
     pub(super) fn suspected_losses(&self) -> Vec<String> {
         self.sources()
             .flat_map(|(_, it)| it.suspected_losses())

@@ -606,6 +606,13 @@ impl<'a> Pipeline<'a> {
             let (mut memory, engine, _) = self.parts();
             return memory.send_part(changes, engine);
         }
+        // Readers learn of a loss before the results that it concerns pass for complete.
+        if self.goal.is_none() {
+            control.set_suspected_losses(self.inputs.suspected_losses());
+            if self.inputs.has_set_aside() {
+                self.runtime.block_on(control.announce_set_aside());
+            }
+        }
         // A job that is never idle reports the outcome of its previous commit here.
         let is_committed = self.committer.is_idle()? && self.committer.opened_at.is_none();
         self.publish(control, is_committed);

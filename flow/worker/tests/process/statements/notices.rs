@@ -197,6 +197,23 @@ fn a_table_without_a_stored_state_does_not_pass_for_current() {
 }
 
 #[test]
+fn readers_are_told_before_a_commit_leaves_out_a_bad_record() {
+    let cluster = Cluster::start("");
+    let hint = "payments /*+ OPTIONS('scan.dead-letter-topic' = 'rejected') */";
+    let revenue = REVENUE.replace("payments", hint);
+    cluster
+        .psql(&format!("{PAYMENTS}; CREATE TABLE {revenue}"))
+        .succeeds();
+    let has_set_aside = || cluster.entry("revenue", STATE)["caveats"]["has_set_aside"] == true;
+    assert!(!has_set_aside());
+    cluster.broker.produce("payments", &["text"]);
+    watch_until("the record is set aside", || {
+        !cluster.broker.values("rejected").is_empty()
+    });
+    assert!(has_set_aside());
+}
+
+#[test]
 fn a_job_has_stopped_when_pause_or_delete_returns() {
     let cluster = Cluster::start("");
     cluster
