@@ -89,7 +89,7 @@ pub(crate) async fn result_limits(
 
 /// Whether the records of a table's topic update and delete rows.
 fn has_changes(sink: &Table) -> bool {
-    kafka::configs_for(sink).is_ok_and(|it| !it.is_empty())
+    kafka::is_upsert_kafka(&sink.options) || kafka::configs_for(sink).is_ok_and(|it| !it.is_empty())
 }
 
 /// Returns the topics that a job reads as tables. Retention on a topic of events is no deletion.

@@ -167,6 +167,16 @@ impl RunningJob {
         status
     }
 
+    /// Whether the job has renewed its status or has ended since the last call.
+    #[doc(hidden)]
+    pub fn take_status_change(&mut self) -> bool {
+        let has_changed = self.status.has_changed().unwrap_or(true);
+        if has_changed {
+            self.status.mark_unchanged();
+        }
+        has_changed
+    }
+
     /// The progress of a change that the job is preparing.
     #[doc(hidden)]
     pub fn upgrade(&self) -> Option<UpgradeStatus> {

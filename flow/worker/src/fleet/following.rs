@@ -1,9 +1,12 @@
 //! Deploys a view again when an input has got other types, another key or a new topic.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use flow_runtime::catalog::LiveCatalog;
+use flow_runtime::catalog::records::Records;
 use flow_runtime::change::{ChangeFlags, UpgradeStatus, has_replaced_input};
 use flow_runtime::job::{BadRecord, Environment, Job, JobStatus, Phase};
 use flow_runtime::runner::STACK_BYTES;
@@ -11,8 +14,8 @@ use flow_runtime::script::Trouble;
 use flow_runtime::state::changelog;
 use flow_state::names::jobs_topic;
 use flow_state::{Error, Result, clock};
-use thalweg_client::Client;
 use thalweg_client::tables::{DEFINITION, Entries};
+use thalweg_client::{Client, OffsetAt};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, oneshot, watch};
 use tokio::task::JoinSet;
@@ -24,7 +27,7 @@ use super::registry::{Deployment, Registry};
 
 /// How often a view without an error looks at the definitions of its inputs.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// How often it samples the captured tables that have no stored definitions.
+/// How often it samples the captured tables that have no stored definitions, if they have changed.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 /// After an error or a new definition, a view is checked again after this pause, which doubles.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
@@ -127,6 +130,16 @@ impl Follower {
         }
     }
 
+    /// Returns the id and the offsets of each topic, unless the brokers do not tell.
+    async fn extents(&self, topics: &[String]) -> Option<Vec<(String, BTreeMap<i32, Range<i64>>)>> {
+        let (records, mut extents) = (Records::new(Arc::clone(&self.client), 0), Vec::new());
+        for topic in topics {
+            let extent = records.extent(topic, OffsetAt::Earliest).await.ok()?;
+            extents.push((extent.topic_id, extent.ranges));
+        }
+        Some(extents)
+    }
+
     async fn definitions(&self, topics: &[String]) -> Vec<Option<String>> {
         let (entries, read_at) = &mut *self.entries.lock().await;
         if read_at.is_none_or(|at| at.elapsed() > INTERVAL) {
@@ -160,6 +173,8 @@ impl View {
         };
         // A definition can be stored before the records that have its key.
         let mut awaits_records = false;
+        // The records of the inputs when a sample last showed that the view fits them.
+        let mut sampled = None;
         loop {
             let wait = retry_at.map_or(INTERVAL, |at| {
                 at.saturating_duration_since(clock::now()).min(INTERVAL)
@@ -175,14 +190,23 @@ impl View {
             let now = Some((definitions, trouble.clone()));
             if now != checked {
                 awaits_records = checked.is_some() && self.inputs.iter().any(is_captured);
-                (checked, pause) = (now, PAUSE_MIN);
+                (checked, pause, sampled) = (now, PAUSE_MIN, None);
             } else if retry_at.is_none_or(|at| at > clock::now()) {
+                continue;
+            }
+            let extents = match lacks_definition {
+                true => self.follower.extents(&self.inputs).await,
+                false => None,
+            };
+            if extents.is_some() && extents == sampled {
+                retry_at = Some(clock::now() + SAMPLE_INTERVAL);
                 continue;
             }
 
             let is_running = matches!(trouble, None | Some(Trouble::DeadLetters(_)));
             let result = self.check(trouble).await;
             let is_settled = result.is_ok() && is_running && !(awaits_records && pause < PAUSE_MAX);
+            sampled = extents.filter(|_| is_settled);
             match result {
                 Ok(()) => drop(self.obstacles.send_replace(None)),
                 Err(Error::Failed(cause)) => {

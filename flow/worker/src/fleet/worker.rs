@@ -463,7 +463,9 @@ impl Task {
 
     fn update(&mut self, is_wanted: bool) {
         self.following.take_if(|_| !is_wanted);
-        let Some(running) = &self.running else { return };
+        let Some(running) = &mut self.running else {
+            return;
+        };
         running.set_outdated(
             self.following
                 .as_ref()
@@ -472,15 +474,18 @@ impl Task {
         let has_ended = running.has_ended();
         // The status of the previous version must not pass for that of the new one.
         let upgrade = running.upgrade();
-        let status = running.status();
-        // Commands take the report of a job's end to mean that its store is closed.
-        if has_ended
-            || matches!(
-                status.phase,
-                Phase::Starting | Phase::Restoring | Phase::Running
-            )
-        {
-            self.status = status;
+        // The rates of a job also change without a new status, until they have fallen to zero.
+        if running.take_status_change() || !self.pace.is_quiet {
+            let status = running.status();
+            // Commands take the report of a job's end to mean that its store is closed.
+            if has_ended
+                || matches!(
+                    status.phase,
+                    Phase::Starting | Phase::Restoring | Phase::Running
+                )
+            {
+                self.status = status;
+            }
         }
         self.warnings = running.warnings();
         self.caveats = running.caveats();

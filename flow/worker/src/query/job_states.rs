@@ -31,6 +31,7 @@ pub(super) struct JobStates {
     jobs: Result<CompactedMap>,
     reports: CompactedMap,
     read_at: Instant,
+    /// The decoded reports, which outlast the copy if it has got no further record.
     latest: OnceLock<BTreeMap<String, Report>>,
     /// Each query asks about its jobs, whose records are decoded once.
     summaries: Mutex<BTreeMap<String, Arc<Summary>>>,
@@ -69,12 +70,21 @@ impl JobStates {
         let registry = Registry::new(Arc::clone(client));
         let earlier = earlier.filter(|it| it.read_at.elapsed() < COPY_AGE_MAX);
         let read_at = earlier.as_ref().map_or_else(clock::now, |it| it.read_at);
-        let (jobs, reports) = earlier.map(|it| (it.jobs, it.reports)).unzip();
+        let (jobs, reports, latest) = match earlier {
+            Some(it) => (it.jobs.ok(), Some(it.reports), it.latest),
+            None => (None, None, OnceLock::new()),
+        };
+        let offset = reports.as_ref().map(CompactedMap::next_offset);
+        let jobs = catch_up(&registry, jobs_topic(), jobs).await;
+        let reports = catch_up(&registry, status_topic(), reports).await?;
         Ok(Self {
-            jobs: catch_up(&registry, jobs_topic(), jobs.and_then(Result::ok)).await,
-            reports: catch_up(&registry, status_topic(), reports).await?,
+            latest: match offset == Some(reports.next_offset()) {
+                true => latest,
+                false => OnceLock::new(),
+            },
+            jobs,
+            reports,
             read_at,
-            latest: OnceLock::new(),
             summaries: Mutex::default(),
         })
     }
