@@ -2,7 +2,7 @@
 //! keeps NaN.
 
 use datafusion::arrow::array::{Array, AsArray};
-use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::datatypes::{DataType, IntervalUnit};
 use datafusion::arrow::util::display::{ArrayFormatter, FormatOptions};
 
 use crate::Result;
@@ -31,7 +31,7 @@ pub(crate) fn text(array: &dyn Array, row: usize) -> Result<Option<String>> {
         DataType::Binary | DataType::BinaryView => {
             format!("\\x{}", plain()?)
         }
-        DataType::Decimal256(..) => of_dialect()?,
+        DataType::Decimal256(..) | DataType::Interval(IntervalUnit::MonthDayNano) => of_dialect()?,
         // Arrow has neither infinity nor `24:00:00`.
         DataType::Date32 | DataType::Time64(_) | DataType::Timestamp(..) => {
             plain().or_else(|_| of_dialect())?

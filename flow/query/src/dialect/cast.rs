@@ -213,7 +213,7 @@ impl Target {
             | (Int | Numeric | Float, Int | Numeric | Float)
             | (Bool | Int, Bool | Int)
             | (Date | Timestamp, Date | Timestamp)
-            | (Timestamp | Time, Time)
+            | (Timestamp | Time | Interval, Time)
             | (Time | Interval, Interval)
             | (Other, Other) => Ok(to.clone()),
             _ => {
@@ -288,6 +288,7 @@ impl Target {
                 Datum::Timestamp(rounded as i64 + EPOCH_MICROS, None)
             }
             (Datum::Timestamp(micros, _), Class::Time, _) => wrapped(*micros),
+            (Datum::Interval(span), Class::Time, _) => wrapped(span.micros),
             (Datum::Time(micros), Class::Interval, _) => Interval::of(*micros).into(),
             (Datum::Other(_), ..) if matches!(self.data_type, DataType::List(_)) => {
                 self.list_of(&value.elements()?, zone)?

@@ -229,6 +229,8 @@ pub(super) fn common_type(types: &[DataType], purpose: Purpose) -> Option<DataTy
         return Some(DataType::new_list(common, true));
     } else if types.iter().all(|it| *it == DataType::Binary) {
         return Some(DataType::Binary);
+    } else if class == Class::Interval && types.iter().all(|it| Class::of(it) >= Class::Time) {
+        return Some(class.default_type());
     } else if !types.iter().all(|it| Class::of(it).converts_to(class)) {
         return None;
     }

@@ -159,8 +159,14 @@ impl TopicDefinition {
             options,
             position: Position::default(),
         };
-        let typed = lock(sample).newest.typed_table(&table);
-        let source_types = lock(sample).newest.source_types();
+        let (typed, source_types) = {
+            let sample = lock(sample);
+            let typed = sample.newest.typed_table(&table);
+            let types = typed
+                .as_ref()
+                .map(|it| sample.newest.source_types(&table, it));
+            (typed, types.unwrap_or_default())
+        };
         let ambiguity = lock(sample).has_changes.then(|| {
             format!(
                 "topic '{topic}' holds the changes of a table, but the brokers do not have its definition; without that, you need \

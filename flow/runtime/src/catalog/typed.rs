@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use flow_connector_api::source_host::{CapturedTable, SOURCE_TYPES_HEADER};
 use flow_format::json::parse_record;
 use flow_format::wrapped::{TYPES_HEADER, fields_of_header, fields_of_schema};
-use flow_model::{DataType, Field, Options};
+use flow_model::{DataType, Field, Options, SourceType};
 use flow_plan::{Column, Table};
 use flow_sql::KEY_COLUMN;
 use serde_json::Value as Json;
@@ -51,6 +51,43 @@ fn members(fields: &[Field], name: &str) -> Option<Vec<Field>> {
     }
 }
 
+/// Returns the source type of a schema of Kafka Connect, which may be in its form for Avro.
+fn source_type(schema: &Json) -> Option<SourceType> {
+    if let Json::Array(branches) = schema {
+        return branches.iter().find_map(source_type);
+    }
+    let name = ["connect.name", "name"]
+        .iter()
+        .find_map(|it| schema[it].as_str());
+    let name = ["io.debezium.", "org.apache.kafka.connect."]
+        .iter()
+        .find_map(|it| name?.strip_prefix(it));
+    match name.unwrap_or_default() {
+        "data.Time" | "time.Time" | "time.MicroTime" | "time.NanoTime" => Some(SourceType::Time),
+        // The schema of an enum does not tell how its database compares the labels.
+        "time.ZonedTime"
+        | "time.ZonedTimestamp"
+        | "time.IsoTime"
+        | "time.IsoTimestamp"
+        | "time.Interval"
+        | "data.Enum"
+        | "data.EnumSet" => Some(SourceType::Opaque),
+        _ => source_type(schema.get("items")?),
+    }
+}
+
+/// Returns the schema of a member of a struct, or of a field of an Avro record.
+fn member_schema<'a>(schema: &'a Json, name: &str) -> Option<&'a Json> {
+    if let Json::Array(branches) = schema {
+        return branches.iter().find_map(|it| member_schema(it, name));
+    }
+    let mut members = schema["fields"].as_array()?.iter();
+    members.find_map(|it| match it.get("field") {
+        Some(own) => (own == name).then_some(it),
+        None => (it["name"] == name).then_some(&it["type"]),
+    })
+}
+
 impl Newest {
     pub(super) fn learn(&mut self, record: &Record<'_>, value: &Json) {
         let has_row = match payload(value) {
@@ -89,11 +126,29 @@ impl Newest {
         self.types.is_some() || (self.described.is_some() && self.value.is_empty())
     }
 
-    pub(super) fn source_types(&self) -> BTreeMap<String, String> {
-        match &self.described {
-            Some((table, _)) => table.source_types.clone(),
-            None => serde_json::from_slice(&self.source_types).unwrap_or_default(),
+    /// Returns the source types of the columns of `typed`, which was derived from `records`.
+    pub(super) fn source_types(&self, records: &Table, typed: &Table) -> BTreeMap<String, String> {
+        if let Some((table, _)) = &self.described {
+            return table.source_types.clone();
+        } else if self.types.is_some() {
+            return serde_json::from_slice(&self.source_types).unwrap_or_default();
         }
+        let value = parse_record(&self.value);
+        let avro = records.options.get("value.avro-confluent.schema");
+        let avro = avro.map(|it| parse_record(it.as_bytes()));
+        let schema = avro.as_ref().unwrap_or(&value["schema"]);
+        // Avro defines the record of both rows only once.
+        let rows = match avro.is_some() || is_event(payload(&value)) {
+            true => ["after", "before"].map(|it| member_schema(schema, it)),
+            false => [Some(schema), None],
+        };
+        let of_column = |column: &Column| {
+            let mut rows = rows.iter().flatten();
+            let source = source_type(rows.find_map(|it| member_schema(it, &column.name))?)?;
+            let is_text = source.tagged(&column.data_type) != column.data_type;
+            is_text.then(|| (column.name.clone(), source.to_string()))
+        };
+        typed.columns.iter().filter_map(of_column).collect()
     }
 
     /// Returns the columns of the stored definition, unless the records have other or newer ones. A
@@ -189,4 +244,40 @@ fn of_payloads(records: &Table, fields: Vec<Field>, key: Vec<Field>) -> Option<T
             .map(|it| Column::new(it, None)),
     );
     Some(table)
+}
+
+#[cfg(test)]
+mod tests {
+    use flow_plan::Position;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_avro_schema_of_debezium_tells_which_texts_are_no_text() {
+        let of = |name: &str| json!(["null", {"type": "string", "connect.name": name}]);
+        let list = json!({"type": "array", "items": of("io.debezium.data.Enum")});
+        let row = json!({"type": "record", "name": "Value", "fields": [
+            {"name": "made", "type": of("io.debezium.time.ZonedTimestamp")},
+            {"name": "moods", "type": list},
+            {"name": "id", "type": of("io.debezium.data.Uuid")},
+        ]});
+        let schema = json!({"type": "record", "name": "Envelope", "fields": [
+            {"name": "before", "type": ["null", row]},
+            {"name": "after", "type": ["null", "Value"]},
+        ]});
+        let columns = ["made", "moods", "id"].map(|it| Field::new(it, DataType::String));
+        let table = Table {
+            name: "t".to_owned(),
+            columns: columns.map(|it| Column::new(it, None)).into(),
+            primary_key: Vec::new(),
+            partition_keys: Vec::new(),
+            options: Options::from_iter([("value.avro-confluent.schema", &*schema.to_string())]),
+            position: Position::default(),
+        };
+        assert_eq!(
+            json!(Newest::default().source_types(&table, &table)),
+            json!({"made": "opaque", "moods": "opaque"})
+        );
+    }
 }

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 
 use flow_kafka::table::{TableFormat, registry};
-use flow_model::{DataType, Field, Need, Value};
+use flow_model::{DataType, Field, Need, SourceType, Value};
 use flow_plan::Column;
 use flow_query::{Chunk, Rows, Scan, Table};
 use flow_runtime::catalog::records::Records;
@@ -53,6 +53,7 @@ pub(super) struct TopicTable {
     learned: Arc<Learned>,
     format: TableFormat,
     fields: Vec<Field>,
+    source_types: std::collections::BTreeMap<String, String>,
     ambiguity: Option<String>,
     /// The number of the first fields that were inferred from JSON values.
     sampled_width: usize,
@@ -82,15 +83,17 @@ impl TopicTable {
                 learned: Arc::clone(&learned),
                 format: TableFormat::parse(&table)?,
                 fields: table.columns.iter().map(Column::field).collect(),
+                source_types: Default::default(),
                 ambiguity: None,
                 sampled_width: 0,
                 typed: None,
             })
         };
         let typed: Option<Arc<dyn Table>> = match definition.typed.as_ref().map(bind) {
-            Some(table) if table.options.get(ROW_PER_RECORD).is_some() => {
-                Some(Arc::new(of_records(table)?))
-            }
+            Some(table) if table.options.get(ROW_PER_RECORD).is_some() => Some(Arc::new(Self {
+                source_types: definition.source_types,
+                ..of_records(table)?
+            })),
             Some(table) => Some(Arc::new(ChangeTable::new(
                 table,
                 definition.source_types,
@@ -188,6 +191,10 @@ impl Table for TopicTable {
 
     fn ambiguity(&self) -> Option<&str> {
         self.ambiguity.as_deref()
+    }
+
+    fn source_type(&self, column: usize) -> Option<SourceType> {
+        SourceType::parse(self.source_types.get(&self.fields[column].name)?)
     }
 
     fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Rows>> {

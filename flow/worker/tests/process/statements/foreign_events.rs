@@ -171,3 +171,48 @@ fn a_truncate_removes_the_rows_that_have_had_bad_values() {
         cluster.becomes(&query, "100\n");
     }
 }
+
+#[test]
+fn the_times_of_debezium_and_kafka_connect_compare_as_times() {
+    let cluster = Cluster::start("");
+    let columns = json!([
+        {"field": "k", "type": "int32"},
+        {"field": "t", "type": "int64", "name": "io.debezium.time.MicroTime"},
+        {"field": "u", "type": "int32", "name": "org.apache.kafka.connect.data.Time"},
+        {"field": "e", "type": "string", "name": "io.debezium.data.Enum"},
+    ]);
+    let sides =
+        ["before", "after"].map(|it| json!({"field": it, "type": "struct", "fields": columns}));
+    for topic in ["events", "flat"] {
+        cluster.broker.create(topic, 1);
+        for (k, millis) in [(1, 28_800_000), (2, 36_000_250), (4, 72_000_000_i64)] {
+            let row = json!({"k": k, "t": millis * 1000, "u": millis, "e": "low"});
+            let (fields, payload) = match topic {
+                "flat" => (columns.clone(), row),
+                _ => (
+                    json!(sides),
+                    json!({"before": null, "after": row, "op": "c"}),
+                ),
+            };
+            let value = json!({"schema": {"type": "struct", "fields": fields}, "payload": payload});
+            cluster
+                .broker
+                .send(batches(topic, 0, [record(&value.to_string())]));
+        }
+        let query = format!(
+            "SELECT sum(k) FILTER (WHERE t < '9:00') AS a, sum(k) FILTER (WHERE u = '10:00:00.250' OR t = '8:00 pm') AS b,
+                max(t) - min(u) AS c FROM typed.{topic}"
+        );
+        cluster
+            .psql(&format!("CREATE MATERIALIZED VIEW of_{topic} AS {query}"))
+            .succeeds();
+        cluster.becomes(
+            &format!("{query}; SELECT * FROM of_{topic}"),
+            &"1|6|12:00:00\n".repeat(2),
+        );
+        let greatest =
+            |value: &str| cluster.psql(&format!("SELECT max({value}) FROM typed.{topic}"));
+        greatest("e").fails_with("cast the column to text");
+        assert_eq!(greatest("e::text").succeeds(), "low\n");
+    }
+}

@@ -17,11 +17,13 @@ use crate::sources::topics::types_header;
 /// Returns the definition that is stored with a table's topic.
 pub(super) fn definition(names: &Names, schema: &Schema) -> CapturedTable {
     let source_types = schema.columns.iter().filter_map(|column| {
-        let is_enum = matches!(column.data_type, Type::Enum(_) | Type::Set(_));
-        let is_opaque = matches!(column.data_type, Type::Geometry | Type::Inet4 | Type::Inet6);
-        let name = is_enum
-            .then_some("enum")
-            .or(is_opaque.then_some("opaque"))?;
+        let name = match column.data_type {
+            Type::Enum(_) | Type::Set(_) => "enum",
+            Type::Geometry | Type::Inet4 | Type::Inet6 => "opaque",
+            // It can be negative, and longer than a day.
+            Type::Time(_) => "interval",
+            _ => return None,
+        };
         Some((column.name.clone(), name.to_owned()))
     });
     CapturedTable {

@@ -148,3 +148,26 @@ fn values_keep_the_meaning_that_they_have_in_postgres() {
     agree(&site, "greatest_values", greatest);
     site.gives("SELECT max(lvl) FROM times", "acute");
 }
+
+#[test]
+fn times_keep_the_meaning_that_they_have_in_mysql() {
+    let site = Site::start(Database::mysql(Flavor::MySql, ""));
+    site.database.sql("CREATE TABLE t (id int PRIMARY KEY, v time(3), w time);
+        INSERT INTO t VALUES (1, '08:00', '08:00'), (2, '10:00:00.25', '20:00'), (4, '100:00', '100:00'), (8, '-00:00:00.5', '-02:00'), (16, '-01:00', '-01:00')");
+    site.capture("shop", "shop", "tables: [t], topic-per-table: true");
+    let queries = [
+        "SELECT sum(id) AS ids, min(w) AS a, max(w) AS b FROM t WHERE v < '9:00' OR v = '10:00:00.25'",
+        "SELECT id, rank() OVER (ORDER BY v) AS place, w FROM t ORDER BY 1",
+        "SELECT sum(id) AS ids FROM t WHERE w BETWEEN TIME '07:00:00' AND TIME '21:00:00' OR v = w",
+    ];
+    for change in [
+        "SELECT 1",
+        "UPDATE t SET v = '-838:00:00' WHERE id = 4; DELETE FROM t WHERE id = 8",
+    ] {
+        site.database.sql(change);
+        for (at, query) in queries.iter().enumerate() {
+            agree(&site, &format!("v{at}"), query);
+        }
+    }
+    site.gives("SELECT w::time FROM v1 WHERE id = 2", "20:00:00");
+}
