@@ -10,7 +10,7 @@ use flow_state::names::tables_topic;
 use flow_state::{Result, to_json};
 use serde::{Deserialize, Serialize};
 use thalweg_client::tables::DEFINITION;
-use thalweg_client::{Client, NewTopic, Producer, Retry, Topic, TopicPartition, check_text};
+use thalweg_client::{Batch, Client, NewTopic, Producer, Retry, Topic, TopicPartition, check_text};
 use thalweg_model::ErrorCode;
 use thalweg_wire::messages::CreateTopicsRequest;
 use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -166,7 +166,7 @@ impl CreatedTopic {
         self.add_source_types(earlier.unwrap_or_default());
     }
 
-    /// Records the lengths of its table's columns.
+    /// Records the lengths and scales of its table's columns.
     #[doc(hidden)]
     pub fn add_source_types(&mut self, types: BTreeMap<String, String>) {
         if let Some(table) = &mut self.table {
@@ -177,6 +177,36 @@ impl CreatedTopic {
     /// Writes the record, and stores its definition with the topic.
     pub async fn store(&self, client: &Arc<Client>) -> Result<()> {
         write(client, &self.name, Some(&to_json(self))).await?;
+        self.publish(client).await
+    }
+
+    /// Encodes the record, for a statement that replaces it in a transaction.
+    #[doc(hidden)]
+    pub fn batches(&self) -> Vec<(TopicPartition, Batch)> {
+        compacted::batches(
+            &partition(),
+            [(self.name.as_bytes(), Some(&to_json(self)[..]))],
+        )
+    }
+
+    /// Stores the definition of a committed record with the topic. That can overwrite the definition of
+    /// a later record, which it then stores again.
+    #[doc(hidden)]
+    pub async fn publish_latest(mut self, client: &Arc<Client>) -> Result<()> {
+        // A table only ever gains columns.
+        let width = |it: &Self| Some(it.table.as_ref()?.to_table(&it.name).ok()?.columns.len());
+        loop {
+            self.publish(client).await?;
+            match read_all(client).await?.remove(&self.name) {
+                Some(latest) if latest.id != self.id || width(&latest) > width(&self) => {
+                    self = latest
+                }
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    async fn publish(&self, client: &Client) -> Result<()> {
         if self.table.is_some() || self.view.is_some() {
             let definition = Definition {
                 name: self.name.clone(),

@@ -7,19 +7,25 @@ use flow_sql::{NewColumn, NewColumns};
 use flow_state::Result;
 use thalweg_model::acl::Operation;
 
-use super::{Change, Needs};
+use super::{Change, Failure, Needs};
 
 const TAG: &str = "ALTER TABLE";
 
 impl Change {
-    pub(super) async fn add_columns(&self, new: NewColumns) -> Result<&'static str> {
-        let (name, client) = (&new.table, self.shared.catalog.client().await?);
+    pub(super) async fn add_columns(&self, new: NewColumns) -> Result<&'static str, Failure> {
+        let name = &new.table;
         self.require(
             Needs::of("AlterTable", name).topic(&[Operation::Alter, Operation::Write], name),
         )
         .await?;
-        let lock = self.shared.cached.turns.of_table(name);
-        let _turn = lock.write().await;
+        self.redefine(name, async || self.with_columns(&new).await)
+            .await?;
+        Ok(TAG)
+    }
+
+    /// Returns the table's record with the new columns, whose schema it registers.
+    async fn with_columns(&self, new: &NewColumns) -> Result<Option<CreatedTopic>> {
+        let (name, client) = (&new.table, self.shared.catalog.client().await?);
         let Some((_, topic)) = self
             .own_table(TAG, name)
             .await?
@@ -27,7 +33,7 @@ impl Change {
         else {
             return self
                 .skip_if(new.if_exists, format!("table `{name}` does not exist"))
-                .map(|()| TAG);
+                .map(|()| None);
         };
         let unknown = || {
             format!(
@@ -43,7 +49,7 @@ impl Change {
             field,
             source_type,
             if_missing,
-        } in new.columns
+        } in new.columns.iter().cloned()
         {
             if table
                 .columns
@@ -73,6 +79,6 @@ impl Change {
         ))?;
         tokio::task::block_in_place(|| format.register())?;
         record.redefine(&table);
-        record.store(client).await.map(|()| TAG)
+        Ok(Some(record))
     }
 }

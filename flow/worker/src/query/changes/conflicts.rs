@@ -1,5 +1,5 @@
-//! Keeps `UPDATE` and `DELETE` from overwriting a record that their query has not seen. They write in a
-//! transaction, and commit only if no other record of one of their keys lies before their own.
+//! Keeps a statement that changes rows or a definition from overwriting a record that it has not seen. It
+//! writes in a transaction, and commits only if no other record of one of its keys lies before its own.
 //!
 //! A statement waits for the earlier transactions of each partition, and takes the partitions in
 //! order. So among those that conflict, the first one commits.
@@ -9,7 +9,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use flow_state::{Error, Result};
+use flow_runtime::catalog::created::CreatedTopic;
+use flow_state::names::tables_topic;
+use flow_state::{Error, Result, clock};
 use thalweg_client::{
     Batch, Client, Fetcher, FetcherConfig, Offsets, Producer, Receipt, TopicPartition,
 };
@@ -18,6 +20,11 @@ use super::{Change, Failure};
 
 /// If a process dies while it writes, the table's readers wait for this long.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a statement starts over while others write its keys.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+const PAUSE_MS_MAX: u64 = 200;
+
+type Batches = Vec<(TopicPartition, Batch)>;
 
 /// Whether a key of the `own` batches has another record from `start` on, and before them.
 async fn is_overtaken(
@@ -63,8 +70,61 @@ async fn is_overtaken(
 }
 
 impl Change {
+    /// Writes the records that `attempt` makes for a table from what is in `topic`. It starts over while
+    /// others write their keys.
+    pub(super) async fn write_in_turn<T>(
+        &self,
+        table: &str,
+        topic: &str,
+        attempt: impl AsyncFn() -> Result<(T, Batches), Failure>,
+    ) -> Result<T, Failure> {
+        let lock = self.shared.cached.turns.of_table(table);
+        let _turn = lock.write().await;
+        let (mut producer, started) = (None, clock::now());
+        while started.elapsed() < RETRY_TIMEOUT {
+            let seen = self.await_earlier_writes(topic).await?;
+            let (result, batches) = attempt().await?;
+            // The client may have canceled the statement meanwhile.
+            if self.messages.is_closed() {
+                return Err(Error::Stopped.into());
+            } else if batches.is_empty() {
+                return Ok(result);
+            }
+            let writer = match &mut producer {
+                Some(writer) => writer,
+                None => producer.insert(self.producer_for(table).await?),
+            };
+            if self.commit_unless_overtaken(writer, batches, &seen).await? {
+                self.await_own_writes(topic).await;
+                return Ok(result);
+            }
+            let pause_ms = RandomState::new().hash_one(table) % PAUSE_MS_MAX;
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        }
+        Err(flow_query::Error::conflict(format!("others keep changing `{table}`, so nothing was changed; try again, or change fewer rows")).into())
+    }
+
+    /// Replaces the record of a table or a view by the one that `change` makes of it, if it makes one.
+    pub(super) async fn redefine(
+        &self,
+        name: &str,
+        change: impl AsyncFn() -> Result<Option<CreatedTopic>>,
+    ) -> Result<(), Failure> {
+        let attempt = async || {
+            let record = change().await?;
+            let batches = Vec::from_iter(record.iter().flat_map(CreatedTopic::batches));
+            Ok::<_, Failure>((record, batches))
+        };
+        if let Some(record) = self.write_in_turn(name, tables_topic(), attempt).await? {
+            record
+                .publish_latest(self.shared.catalog.client().await?)
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Returns the producer of a statement that has the table's lock.
-    pub(super) async fn producer_for(&self, table: &str) -> Result<Producer, Failure> {
+    async fn producer_for(&self, table: &str) -> Result<Producer, Failure> {
         let client = Arc::clone(self.shared.catalog.client().await?);
         let id = self.shared.cached.turns.transactional_id(table);
         Ok(Producer::transactional(client, &id, TRANSACTION_TIMEOUT)
@@ -72,11 +132,11 @@ impl Change {
             .map_err(Error::from)?)
     }
 
-    /// Writes all records or none, and returns which. The query has seen the records before `seen`.
-    pub(super) async fn commit_unless_overtaken(
+    /// Writes all records or none, and returns which. The statement has seen the records before `seen`.
+    async fn commit_unless_overtaken(
         &self,
         producer: &mut Producer,
-        batches: Vec<(TopicPartition, Batch)>,
+        batches: Batches,
         seen: &Offsets,
     ) -> Result<bool> {
         let client = self.shared.catalog.client().await?;
@@ -99,7 +159,7 @@ impl Change {
         });
         match is_first {
             Ok(true) => producer.commit().await.map_err(|cause| {
-                format!("the statement has changed all its rows or none: {cause}")
+                format!("the statement has made all its changes or none: {cause}")
             })?,
             Ok(false) => producer.abort().await?,
             // If this fails too, the transaction times out.

@@ -6,6 +6,7 @@ use flow_runtime::catalog;
 use flow_runtime::catalog::created::CreatedTopic;
 use flow_sql::NewTable;
 use flow_state::Result;
+use flow_state::names::tables_topic;
 use thalweg_client::NewTopic;
 use thalweg_model::acl::Operation;
 
@@ -78,10 +79,12 @@ impl Change {
     /// Deletes a new topic again unless it was `defined`.
     pub(super) async fn keep_if(&self, defined: Result<()>, created: &CreatedTopic) -> Result<()> {
         let catalog = &self.shared.catalog;
-        if defined.is_err()
-            && let Err(error) = created
-                .delete(catalog.client().await?, &catalog.cluster)
-                .await
+        if defined.is_ok() {
+            // The transaction of an ALTER TABLE can hide the record for a moment.
+            self.await_own_writes(tables_topic()).await;
+        } else if let Err(error) = created
+            .delete(catalog.client().await?, &catalog.cluster)
+            .await
         {
             self.notice(format!(
                 "topic '{}' may be left over: {error}",

@@ -45,6 +45,14 @@ fn changes_appended_rows(old: &Plan, new: &Plan) -> bool {
     new.sinks[0].changelog == Changelog::Append && contents(old) != contents(new)
 }
 
+/// Fails unless a job still has this script. Deployments are written without a transaction.
+async fn check_script(registry: &Registry, job: &str, script: Option<&str>) -> Result<()> {
+    if Deployed::read(registry).await?.script(job) == script {
+        return Ok(());
+    }
+    Err(format!("another statement or command has changed job '{job}' meanwhile, so this statement does not apply; repeat it with OR REPLACE if it should").into())
+}
+
 impl Change {
     pub(super) async fn deploy(&self, mut new: NewJob) -> Result<&'static str> {
         let tag = if new.is_view {
@@ -55,6 +63,8 @@ impl Change {
         let (table, cluster) = (&new.table, &self.shared.catalog.cluster);
         self.authorize(Needs::of(DEPLOY_JOB, table).deployment())
             .await?;
+        let lock = self.shared.cached.turns.of_table(table);
+        let turn = lock.write().await;
         let mut registry = self.registry().await?;
         let deployed = Deployed::read(&registry).await?;
         let owner = deployed.owner(table);
@@ -117,9 +127,11 @@ impl Change {
             .for_each(|it| self.notice(format!("warning: {it}")));
 
         let views = std::mem::take(&mut proposal.dependents.views);
+        let script = proposal.deployment.script.text.clone();
         if proposal.is_unchanged {
             self.notice(format!("job '{name}' is unchanged"));
         } else {
+            check_script(&registry, name, deployed.script(name)).await?;
             proposal.apply(&mut registry, cluster).await?;
             self.notice(format!(
                 "job '{name}' {}",
@@ -130,7 +142,10 @@ impl Change {
                 }
             ));
         }
-        if self.await_start(&registry, name, owner.is_some()).await? {
+        drop(turn);
+        let is_complete = self.await_start(&registry, name, owner.is_some()).await?;
+        check_script(&registry, name, Some(&script)).await?;
+        if is_complete {
             for (view, revision) in views {
                 self.await_rebuild(&registry, &view, revision).await?;
             }

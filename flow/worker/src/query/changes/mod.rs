@@ -115,8 +115,8 @@ impl Change {
         let tag = match command {
             Command::Insert(rows) => return Ok(self.insert(rows).await?),
             Command::Modify(sql, zone) => return self.modify(&sql, zone).await,
-            Command::Deploy(job) => self.deploy(job).await,
-            Command::Create(table) => self.create(table).await,
+            Command::Deploy(job) => self.deploy(job).await.map_err(Failure::from),
+            Command::Create(table) => self.create(table).await.map_err(Failure::from),
             Command::CreateView(new) => {
                 let planned = self
                     .shared
@@ -126,7 +126,7 @@ impl Change {
                 self.create_view(&new, planned).await
             }
             Command::AddColumns(columns) => self.add_columns(columns).await,
-            Command::Drop(table) => self.drop_table(table).await,
+            Command::Drop(table) => self.drop_table(table).await.map_err(Failure::from),
         };
         self.shared.cached.expire();
         Ok(tag?.to_owned())

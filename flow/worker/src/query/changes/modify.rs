@@ -1,8 +1,6 @@
 //! `UPDATE` and `DELETE`. A query finds the rows, and they are written once all of them are known.
 
 use std::collections::HashSet;
-use std::hash::{BuildHasher, RandomState};
-use std::time::Duration;
 
 use flow_connector_api::table::{Context, Sink};
 use flow_kafka::table::{self as kafka, KafkaConnector, registry};
@@ -10,8 +8,8 @@ use flow_model::{Kind, Row, Value, Zone, codec};
 use flow_plan::{Column, Table};
 use flow_query::{Error, Modification};
 use flow_sql::Length;
+use flow_state::Result;
 use flow_state::epoch::Epoch;
-use flow_state::{Result, clock};
 use futures::TryStreamExt;
 use thalweg_client::{Batch, TopicPartition};
 use thalweg_model::acl::Operation;
@@ -22,9 +20,24 @@ use super::{Change, Failure, Needs};
 /// The memory for the records and keys of one statement.
 const BYTES_MAX: usize = 64 << 20;
 
-/// How long a statement starts over while others write its rows.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
-const PAUSE_MS_MAX: u64 = 200;
+/// Makes text fit its columns. A key keeps its blanks, since its producer may not have padded it.
+fn fit_row(
+    table: &Table,
+    lengths: &[(usize, Length)],
+    row: &mut [Value],
+    old_key: &[Value],
+) -> Result<(), String> {
+    for (at, length) in lengths {
+        let name = &table.columns[*at].name;
+        row[*at] = length.fit(&row[*at], name)?;
+        if let Some(place) = table.primary_key.iter().position(|it| it == at)
+            && length.fit(&old_key[place], name)? == row[*at]
+        {
+            row[*at] = old_key[place].clone();
+        }
+    }
+    Ok(())
+}
 
 /// Fails unless an update has kept the key of its row, and the columns that must have values.
 fn check_row(table: &Table, row: &[Value], old_key: &[Value]) -> Result<(), Error> {
@@ -67,27 +80,9 @@ impl Change {
         let (schema, name) = statement.target(&self.shared.engine).await?;
         self.require(Needs::of("Modify", &name).topic(&[Operation::Read, Operation::Write], &name))
             .await?;
-        let lock = self.shared.cached.turns.of_table(&name);
-        let _turn = lock.write().await;
-        let (mut producer, started) = (self.producer_for(&name).await?, clock::now());
-        while started.elapsed() < RETRY_TIMEOUT {
-            let seen = self.await_earlier_writes(&name).await?;
-            let (count, batches) = self.new_records(&statement, (&schema, &name), zone).await?;
-            // The client may have canceled the statement while its query ran.
-            if self.messages.is_closed() {
-                return Err(flow_state::Error::Stopped.into());
-            } else if count == 0
-                || self
-                    .commit_unless_overtaken(&mut producer, batches, &seen)
-                    .await?
-            {
-                self.await_own_writes(&name).await;
-                return Ok(format!("{} {count}", verb_of(&statement).0));
-            }
-            let pause_ms = RandomState::new().hash_one(&name) % PAUSE_MS_MAX;
-            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-        }
-        Err(Error::conflict(format!("others keep writing these rows of `{name}`, so nothing was changed; try again, or change fewer rows")).into())
+        let attempt = async || self.new_records(&statement, (&schema, &name), zone).await;
+        let count = self.write_in_turn(&name, &name, attempt).await?;
+        Ok(format!("{} {count}", verb_of(&statement).0))
     }
 
     /// Returns the number of rows that a statement changes, and their records.
@@ -114,12 +109,8 @@ impl Change {
             for mut values in chunk {
                 let old_key = values.split_off(fields.len());
                 if kind.adds() {
+                    fit_row(&table, &lengths, &mut values, &old_key).map_err(Error::invalid)?;
                     check_row(&table, &values, &old_key)?;
-                    for (at, length) in &lengths {
-                        values[*at] = length
-                            .fit(&values[*at], &fields[*at].name)
-                            .map_err(Error::invalid)?;
-                    }
                 }
                 // A join can find a row several times.
                 let old_key = codec::to_bytes(&old_key);

@@ -116,6 +116,11 @@ impl Deployed {
         self.jobs.iter().any(|it| it.name == job)
     }
 
+    pub(super) fn script(&self, job: &str) -> Option<&str> {
+        let entry = self.jobs.iter().find(|it| it.name == job)?;
+        Some(&entry.deployment.script.text)
+    }
+
     /// Returns what a job leaves in other systems when it is deleted.
     pub(super) fn leftover(&self, job: &str) -> Option<String> {
         self.jobs

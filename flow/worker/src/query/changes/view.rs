@@ -1,6 +1,6 @@
 //! `CREATE [OR REPLACE] VIEW`.
 
-use flow_query::PlannedView;
+use flow_query::{Error, PlannedView};
 use flow_runtime::catalog::created::CreatedTopic;
 use flow_runtime::catalog::views::{self, StoredView};
 use flow_sql::NewView;
@@ -11,7 +11,7 @@ use thalweg_model::acl::Operation;
 
 use super::confine::is_reserved;
 use super::usage::Deployed;
-use super::{Change, Needs};
+use super::{Change, Failure, Needs};
 
 const TAG: &str = "CREATE VIEW";
 const ACTION: &str = "CreateTable";
@@ -21,11 +21,14 @@ impl Change {
         &self,
         new: &NewView,
         planned: PlannedView,
-    ) -> Result<&'static str> {
+    ) -> Result<&'static str, Failure> {
         let (name, catalog) = (&new.name, &self.shared.catalog);
         let client = catalog.client().await?;
         if is_reserved(name) {
-            return Err(format!("the name '{name}' is reserved for internal topics").into());
+            return Err(Error::invalid(format!(
+                "the name '{name}' is reserved for internal topics"
+            ))
+            .into());
         }
         self.require(Needs::of(ACTION, name).topic(&[Operation::Create, Operation::Write], name))
             .await?;
@@ -44,39 +47,42 @@ impl Change {
         let topic = NewTopic {
             name,
             partitions: Some(1),
-            replication_factor: flow_kafka::client::durable_replicas(client).await?,
+            replication_factor: flow_kafka::client::durable_replicas(client)
+                .await
+                .map_err(flow_state::Error::from)?,
             // Nobody would read the records of a producer.
             configs: &[("max.message.bytes", "0")],
         };
         let Some(mut created) = self
-            .create_topic(&view.table.to_table(name)?, &topic)
+            .create_topic(&view.table.to_table(name).map_err(Error::invalid)?, &topic)
             .await?
         else {
-            return self.replace_view(new, view).await.map(|()| TAG);
+            let replace = async || self.with_view(new, view.clone()).await;
+            return self.redefine(name, replace).await.map(|()| TAG);
         };
         created.view = Some(view);
-        self.keep_if(created.store(client).await, &created)
-            .await
-            .map(|()| TAG)
+        self.keep_if(created.store(client).await, &created).await?;
+        Ok(TAG)
     }
 
-    async fn replace_view(&self, new: &NewView, view: StoredView) -> Result<()> {
+    /// Returns the record of an existing view with the new query, unless it stays as it is.
+    async fn with_view(&self, new: &NewView, view: StoredView) -> Result<Option<CreatedTopic>> {
         let (name, registry) = (&new.name, self.registry().await?);
         let record = match registry.client.find_topic(name).await? {
             Some(topic) => CreatedTopic::find(&registry.client, &topic).await?,
             None => None,
         };
         let Some((old, mut record)) = record.and_then(|it| Some((it.view.clone()?, it))) else {
-            return self.skip_if(new.if_missing, format!("a table or topic `{name}` exists; choose another name, or use CREATE TEMPORARY VIEW"));
+            return self.skip_if(new.if_missing, format!("a table or topic `{name}` exists; choose another name, or use CREATE TEMPORARY VIEW")).map(|()| None);
         };
         let [before, after] = [old.table.to_table(name)?, view.table.to_table(name)?]
             .map(|it| Vec::from_iter(it.columns.into_iter().map(|it| it.name)));
         let keeps_columns = before.iter().all(|it| after.contains(it));
         // A script that declares its view each time keeps running.
         if old == view || (old.query == view.query && keeps_columns && !new.replaces) {
-            return Ok(());
+            return Ok(None);
         } else if !new.replaces {
-            return self.skip_if(new.if_missing, format!("view `{name}` exists; use CREATE OR REPLACE VIEW, or CREATE TEMPORARY VIEW for this session"));
+            return self.skip_if(new.if_missing, format!("view `{name}` exists; use CREATE OR REPLACE VIEW, or CREATE TEMPORARY VIEW for this session")).map(|()| None);
         }
 
         self.require(Needs::of(ACTION, name).topic(&[Operation::Delete], name))
@@ -101,6 +107,6 @@ impl Change {
             .into());
         }
         record.view = Some(view);
-        record.store(&registry.client).await
+        Ok(Some(record))
     }
 }
