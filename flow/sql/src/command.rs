@@ -8,7 +8,7 @@ use flow_plan::{Plan, Position, Table};
 use crate::ast::{Body, ColumnDefinition, Name, Object, Query, Statement, TableDefinition};
 use crate::lines::Lines;
 use crate::parse::Parser;
-use crate::{Access, Length, Outcome, Result, Session, fail, parse};
+use crate::{Access, Outcome, Result, Session, fail, length, parse};
 
 /// A planned statement that changes the cluster.
 #[doc(hidden)]
@@ -51,7 +51,7 @@ pub struct NewColumns {
 #[derive(Clone)]
 pub struct NewColumn {
     pub field: Field,
-    /// The stored form of its [`Length`].
+    /// Its length or scale, in the form in which it is stored.
     pub source_type: Option<String>,
     pub if_missing: bool,
 }
@@ -88,7 +88,7 @@ pub struct NewTable {
     /// The `WATERMARK FOR` clause, as it is written.
     pub watermark: Option<String>,
     pub partitions: Option<i32>,
-    /// The stored form of each column's [`Length`].
+    /// The columns' lengths and scales, in the form in which they are stored.
     pub source_types: BTreeMap<String, String>,
     pub if_missing: bool,
 }
@@ -127,7 +127,7 @@ fn source_types(table: &TableDefinition) -> BTreeMap<String, String> {
         let ColumnDefinition::Stored { declared, .. } = column else {
             return None;
         };
-        Some((name.text.clone(), Length::source_type(declared)?))
+        Some((name.text.clone(), length::source_type(declared)?))
     });
     limited.collect()
 }

@@ -1,47 +1,87 @@
-//! The length of a `varchar(n)` in a table of the cluster, which `INSERT` and `UPDATE` enforce.
+//! The lengths and scales of the columns of `CREATE TABLE`. Whatever SQL writes is made to fit them.
 
 use flow_expr::{Context, Expr};
 use flow_model::{DataType, Value, Zone};
 
 use crate::ast::Declared;
 
+/// The summary of a `numeric` that has no precision.
+pub(crate) const PLAIN_NUMERIC: &str = "NUMERIC";
+/// Starts the source type of a `char(n)`. Readers take it for a `bpchar` of any length, because a
+/// producer need not pad its values.
+const PADDED: &str = "bpchar(padded to ";
+/// The longest `char(n)` of PostgreSQL.
+const PADDED_LENGTH_MAX: usize = 10 << 20;
+
+/// Returns the source type of a new column, if its declaration says more than its type.
+pub(crate) fn source_type(declared: &Declared) -> Option<String> {
+    match (&declared.data_type, declared.length) {
+        (DataType::String, Some((length, true))) => Some(format!("{PADDED}{length})")),
+        (DataType::String, Some((length, false))) => Some(format!("varchar({length})")),
+        (DataType::Decimal(38, scale @ 18..=20), _) if declared.summary != PLAIN_NUMERIC => {
+            Some(format!("numeric(38, {scale})"))
+        }
+        (DataType::Array(_), _) => source_type(declared.members.first()?),
+        _ => None,
+    }
+}
+
 /// The most characters of a column's text, or of each text in its arrays.
 #[doc(hidden)]
 #[derive(Clone, Copy)]
-pub struct Length(usize);
+pub struct Length {
+    characters: usize,
+    /// Whether shorter text is filled up with blanks.
+    pads: bool,
+}
 
 impl Length {
-    /// Returns the source type under which the length of a new column is stored.
-    pub(crate) fn source_type(declared: &Declared) -> Option<String> {
-        match declared.data_type {
-            DataType::String => Some(format!("varchar({})", declared.length?.0)),
-            DataType::Array(_) => Self::source_type(declared.members.first()?),
-            _ => None,
-        }
-    }
-
-    /// Reads such a source type.
+    /// Reads the source type of a `varchar(n)` or a `char(n)`.
     pub fn parse(text: &str) -> Option<Self> {
-        let digits = text.strip_prefix("varchar(")?.strip_suffix(')')?;
-        digits.parse().ok().map(Self)
+        let padded = text.strip_prefix(PADDED);
+        let digits = padded
+            .or(text.strip_prefix("varchar("))?
+            .strip_suffix(')')?;
+        Some(Self {
+            characters: digits.parse().ok()?,
+            pads: padded.is_some(),
+        })
     }
 
     /// Fails for a value that is too long. As in PostgreSQL, blanks beyond the length are dropped.
     pub fn fit(self, value: &Value, column: &str) -> Result<Value, String> {
-        if let Value::List(elements) = value {
-            return elements.iter().map(|it| self.fit(it, column)).collect();
-        }
-        let text = value.as_str();
-        match text.char_indices().nth(self.0) {
-            None => Ok(value.clone()),
+        let Value::String(text) = value else {
+            return match value {
+                Value::List(elements) => elements.iter().map(|it| self.fit(it, column)).collect(),
+                other => Ok(other.clone()),
+            };
+        };
+        let (text, length) = (text.as_str(), self.characters);
+        match text.char_indices().nth(length) {
+            None if !self.pads => Ok(value.clone()),
+            None if length > PADDED_LENGTH_MAX => Err(format!(
+                "column `{column}` cannot be padded to more than {PADDED_LENGTH_MAX} characters; declare it as TEXT"
+            )),
+            None => Ok((text.to_owned() + &" ".repeat(length - text.chars().count())).into()),
             Some((end, _)) if text[end..].bytes().all(|it| it == b' ') => {
                 Ok(Value::string(&text[..end]))
             }
             Some(_) => Err(format!(
-                "the value is too long for column `{column}`, which holds {0} characters; a cast to varchar({0}) cuts it",
-                self.0
+                "the value is too long for column `{column}`, which holds {length} characters; a cast to varchar({length}) cuts it"
             )),
         }
+    }
+
+    /// Returns an expression that [fits](Self::fit) each value.
+    pub(crate) fn applied(self, value: Expr, column: &str) -> Result<Expr, String> {
+        let (column, data_type) = (column.to_owned(), value.data_type.clone());
+        let name = format!(
+            "{} {}",
+            if self.pads { "CHAR" } else { "VARCHAR" },
+            self.characters
+        );
+        let fit = move |values: &[Value]| self.fit(&values[0], &column);
+        flow_expr::call_external(&name, vec![value], data_type, fit)
     }
 
     /// Returns a constant that fits. It is tried at once, so that no row is written unless all fit.
@@ -49,10 +89,7 @@ impl Length {
         if let Some(value) = cell.as_literal() {
             return Ok(Expr::literal(self.fit(value, column)?, cell.data_type));
         }
-        let (column, data_type) = (column.to_owned(), cell.data_type.clone());
-        let fit = move |values: &[Value]| self.fit(&values[0], &column);
-        let checked =
-            flow_expr::call_external(&format!("VARCHAR {}", self.0), vec![cell], data_type, fit)?;
+        let checked = self.applied(cell, column)?;
         checked
             .eval(&[], &mut Context::new(Zone::UTC, 0))
             .map(|_| checked)

@@ -5,7 +5,7 @@ use flow_model::Options;
 use super::{Parser, statements};
 use crate::ast::{ColumnDefinition, Name, Object, Statement, TableDefinition};
 use crate::lines::Lines;
-use crate::{Length, NewColumn, Result, fail};
+use crate::{NewColumn, Result, fail, length};
 
 /// The `CREATE TABLE … AS` or `CREATE MATERIALIZED VIEW` of a script.
 #[doc(hidden)]
@@ -183,7 +183,7 @@ impl Parser {
                     ..
                 },
             )) if declared.nullable && table.primary_key.is_empty() => Ok(NewColumn {
-                source_type: Length::source_type(&declared),
+                source_type: length::source_type(&declared),
                 field: declared.field(name.text),
                 if_missing,
             }),

@@ -5,6 +5,7 @@ use flow_model::DataType;
 use super::Parser;
 use super::cursor::Class;
 use crate::ast::Declared;
+use crate::length::PLAIN_NUMERIC;
 use crate::{Result, fail};
 
 impl Parser {
@@ -127,6 +128,9 @@ impl Parser {
             _ if !members.is_empty() => format!("{upper}<{}>", members.join(", ")),
             Some((length, true)) => format!("{kind}({length})"),
             Some((length, false)) if length < i32::MAX as usize => format!("VAR{kind}({length})"),
+            _ if sizes.is_empty() && data_type == DataType::Decimal(38, 18) => {
+                PLAIN_NUMERIC.to_owned()
+            }
             _ => data_type.to_string(),
         };
         while let Some(suffix) = self.eat_any(&["ARRAY", "NOT NULL ARRAY"]) {

@@ -1,6 +1,7 @@
 //! Plans the write to a sink table.
 
-use flow_model::{Changelog, Options};
+use flow_expr::{Expr, source_types};
+use flow_model::{Changelog, DataType, Options, SourceType};
 use flow_plan::{Column, Keyed, Operator, Position, Sink, Table};
 
 use super::Planner;
@@ -55,6 +56,22 @@ impl Planner<'_> {
         Ok((listed, self.project(input, items)))
     }
 
+    /// Returns a column of the latest result for a table of the cluster. As in PostgreSQL, a `char(n)`
+    /// loses its blanks on the way.
+    fn inserted(&self, table: &Name, input: usize, at: usize) -> Result<Expr> {
+        let (mut value, name) = (self.column(input, at), &self.node(input).columns[at].name);
+        let mut types = self.cluster.result_types.iter();
+        if self.cluster.is_exact()
+            && !self.is_declared(table)
+            && value.data_type == DataType::String
+            && types.any(|it| it.0 == *name && matches!(it.1, SourceType::Padded(_)))
+        {
+            value.data_type = SourceType::Padded(None).data_type();
+            return source_types::text(value).at(table.position);
+        }
+        Ok(value)
+    }
+
     pub(super) fn insert(
         &mut self,
         name: &Name,
@@ -102,6 +119,7 @@ impl Planner<'_> {
             );
         }
         let (mut items, mut uncut) = (Vec::new(), Vec::new());
+        let lengths = self.definition(name)?.lengths;
         for (index, (column, declared)) in table.columns.iter().zip(&types).enumerate() {
             let from = if listed.is_empty() {
                 Some(index)
@@ -109,11 +127,10 @@ impl Planner<'_> {
                 listed.iter().position(|name| name.text == column.name)
             };
             let (to, settings) = (&declared.data_type, &self.plan.settings);
-            let value = flow_expr::assign(
-                from.map_or_else(|| null(to), |from| self.column(input, from)),
-                to,
-            );
-            uncut.extend(value.clone().map(|value| (column.name.clone(), value)));
+            let plain = from.map_or_else(|| null(to), |from| self.column(input, from));
+            uncut.extend(flow_expr::assign(plain, to).map(|value| (column.name.clone(), value)));
+            let value = from.map(|from| self.inserted(name, input, from));
+            let value = flow_expr::assign(value.transpose()?.unwrap_or_else(|| null(to)), to);
             // Flink casts unless the declared lengths say that the value fits, whatever its real
             // length.
             let own = from.and_then(|from| self.node(input).columns[from].length);
@@ -141,6 +158,10 @@ impl Planner<'_> {
             };
             let value =
                 value.and_then(|it| with_nested_lengths(it, &column.name, declared, settings));
+            let value = match lengths.get(&column.name) {
+                Some(length) => value.and_then(|it| length.applied(it, &column.name)),
+                None => value,
+            };
             items.push((
                 column.name.clone(),
                 value

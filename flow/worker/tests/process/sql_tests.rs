@@ -67,6 +67,16 @@ fn a_schema_gives_types_and_a_key_for_updates_and_deletions() {
 }
 
 #[test]
+fn a_char_column_of_a_schema_compares_without_its_blanks() {
+    let workspace = Workspace::new(
+        "CREATE TABLE items (id INT, state CHAR(6)); SELECT id FROM items WHERE state = 'paid '",
+    );
+    workspace.write("in.csv", "id,state\n1,paid\n2,new\n");
+    let test = workspace.flow("test job.sql -i items=in.csv");
+    assert_eq!(test.succeeds(), "query: {\"id\":1}\n");
+}
+
+#[test]
 fn a_view_compares_with_exactly_the_given_time() {
     let workspace = Workspace::new(
         "SELECT id FROM items WHERE due::date = current_date AND _timestamp <= now()",

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use flow_connect::tables::BuiltIn;
-use flow_model::{Changelog, Need, Row, Zone};
+use flow_model::{Changelog, Need, Row, SOURCE_TYPE, Zone};
 use flow_plan::{Operator, Plan, Table};
 use flow_runtime::catalog::fixtures;
 use flow_runtime::script::Script;
@@ -48,7 +48,13 @@ fn take_tables(script: &mut Script, tables: &mut BTreeMap<String, String>) -> Re
     let mut session = Session::new(Zone::UTC, &BuiltIn).with_catalog(fixtures::empty_cluster());
     for (index, (at, text)) in statements.iter().enumerate() {
         // The plan of the job reports any error.
-        if let Ok(Some(Command::Create(new))) = session.command(text, &statements[index + 1..]) {
+        if let Ok(Some(Command::Create(mut new))) = session.command(text, &statements[index + 1..])
+        {
+            for (column, text) in new.source_types {
+                new.table
+                    .options
+                    .set(format!("{SOURCE_TYPE}{column}"), text);
+            }
             tables.insert(
                 new.table.name.clone(),
                 flow_sql::declaration_with(&new.table, new.watermark),

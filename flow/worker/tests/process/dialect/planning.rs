@@ -202,6 +202,7 @@ fn a_damaged_statement_is_planned_or_refused() {
 fn a_damaged_change_or_stored_type_is_parsed_or_refused() {
     let others = [
         "varchar(12)",
+        "bpchar(padded to 3)",
         "enum('a','it''s')",
         r#"{"a": [1.50e2, "\u00e9", null], "a": {}}"#,
     ];
