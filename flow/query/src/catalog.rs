@@ -102,6 +102,9 @@ pub trait Table: Send + Sync {
         None
     }
     /// Returns the type that a column of text has in its database, if that compares differently.
+    ///
+    /// A decimal column has one if the scale of its values is known. It is `Opaque` if the rows have the
+    /// text of each value, and `Padded` if the column's scale was declared.
     #[doc(hidden)]
     fn source_type(&self, _column: usize) -> Option<SourceType> {
         None

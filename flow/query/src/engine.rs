@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use chrono_tz::Tz;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
-use datafusion::arrow::datatypes::{Schema, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
 use datafusion::catalog::{CatalogProviderList, MemoryCatalogProviderList};
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
@@ -20,6 +20,7 @@ use flow_model::Zone;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::catalog::{DATABASE, DEFAULT_SCHEMA, TYPED_DATABASE, resolve};
+use crate::dialect::scales;
 use crate::erased::Erased;
 use crate::error::code;
 use crate::key_catalogs::{KEY_CATALOGS, reads_keys, replace_functions};
@@ -36,6 +37,17 @@ use crate::{
 /// The stack of every thread that plans or runs queries.
 pub const STACK_BYTES: usize = 128 << 20;
 const RETRIES_MAX: usize = 8;
+
+/// The types that the columns of a result have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ResultTypes {
+    /// Those of the dialect, which the PostgreSQL listener encodes.
+    Postgres,
+    /// Portable ones, but each decimal has its own scale. They are for the shell and the console.
+    Printed,
+    /// Those that any reader of Arrow takes.
+    Portable,
+}
 
 /// Runs the queries of a process, which share its memory limit.
 pub struct Engine {
@@ -101,27 +113,29 @@ impl Engine {
 
     /// Runs a query in a time zone.
     pub async fn query_in(&self, sql: &str, zone: Zone) -> Result<SendableRecordBatchStream> {
-        self.query_parsed(syntax::parse_one(sql)?, zone).await
+        self.query_parsed(syntax::parse_one(sql)?, zone, ResultTypes::Portable)
+            .await
     }
 
     pub(crate) async fn query_parsed(
         &self,
         mut statement: Statement,
         zone: Zone,
+        types: ResultTypes,
     ) -> Result<SendableRecordBatchStream> {
         Settings::default().substitute(&mut statement)?;
         let zone = (zone != Zone::UTC).then(|| dialect::zone_of_job(zone));
-        self.start(statement, zone.transpose()?, true).await
+        self.start(statement, zone.transpose()?, types).await
     }
 
-    /// `zone` is that of a PostgreSQL session. Without one, computed numbers get the types that
-    /// other clients expect.
+    /// Runs a statement of a PostgreSQL session in its time zone.
     pub(crate) async fn execute(
         &self,
         statement: Statement,
-        zone: Option<Tz>,
+        zone: Tz,
     ) -> Result<SendableRecordBatchStream> {
-        self.start(statement, zone, zone.is_none()).await
+        self.start(statement, Some(zone), ResultTypes::Postgres)
+            .await
     }
 
     /// Starts over if a table's types change before the first rows.
@@ -129,17 +143,19 @@ impl Engine {
         &self,
         statement: Statement,
         zone: Option<Tz>,
-        has_portable_types: bool,
+        types: ResultTypes,
     ) -> Result<SendableRecordBatchStream> {
         let mut retries = 0;
         loop {
-            let plan = self.plan(statement.clone(), !has_portable_types).await?;
-            let plan = if has_portable_types {
-                self.with_portable_types(plan)?
-            } else {
-                plan
+            let plan = self
+                .plan(statement.clone(), types == ResultTypes::Postgres)
+                .await?;
+            let plan = match types {
+                ResultTypes::Postgres => plan,
+                ResultTypes::Printed => self.with_types(plan, dialect::printed_type)?,
+                ResultTypes::Portable => self.with_types(plan, dialect::portable_type)?,
             };
-            let mut batches = self.run(plan, zone).await?;
+            let mut batches = self.run(plan, zone, types).await?;
             let schema = batches.schema();
             let all = match batches.try_next().await.map_err(Error::from) {
                 Ok(Some(first)) => stream::iter([Ok(first)]).chain(batches).boxed(),
@@ -154,12 +170,14 @@ impl Engine {
         }
     }
 
-    fn with_portable_types(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
+    /// Converts the columns for whose types `other_type` has another.
+    fn with_types(
+        &self,
+        plan: LogicalPlan,
+        other_type: fn(&DataType) -> Option<DataType>,
+    ) -> Result<LogicalPlan> {
         let schema = self.schema(plan.clone())?;
-        let types = schema
-            .fields()
-            .iter()
-            .map(|it| dialect::portable_type(it.data_type()));
+        let types = schema.fields().iter().map(|it| other_type(it.data_type()));
         let types = Vec::from_iter(types);
         if types.iter().all(Option::is_none) {
             return Ok(plan);
@@ -418,8 +436,29 @@ impl Engine {
             .execute_and_check(plan, state.config_options(), |_, _| ())?)
     }
 
-    /// Instants are converted and shown in the `zone` of a session.
+    /// Runs a plan. Unless its types are portable, a plain `numeric` loses the padding of its column.
     pub(crate) async fn run(
+        &self,
+        plan: LogicalPlan,
+        zone: Option<Tz>,
+        types: ResultTypes,
+    ) -> Result<SendableRecordBatchStream> {
+        let is_padded = match types != ResultTypes::Portable && scales::reads_padded(&plan)? {
+            true => scales::padded_results(&self.analyzed(plan.clone())?)?,
+            false => Vec::new(),
+        };
+        let batches = self.run_in(plan, zone).await?;
+        if !is_padded.contains(&true) {
+            return Ok(batches);
+        }
+        let empty = RecordBatch::new_empty(batches.schema());
+        let schema = scales::without_padding(empty, &is_padded)?.schema();
+        let trimmed = batches.map(move |batch| scales::without_padding(batch?, &is_padded));
+        Ok(crate::batches(schema, trimmed.boxed()))
+    }
+
+    /// Instants are converted and shown in the `zone` of a session.
+    async fn run_in(
         &self,
         plan: LogicalPlan,
         zone: Option<Tz>,

@@ -19,6 +19,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::engine::ResultTypes;
 use crate::error::code;
 use crate::server::HANDSHAKE_TIMEOUT;
 use crate::syntax::REQUEST_BYTES_MAX;
@@ -211,7 +212,9 @@ async fn statement(request: Request<Incoming>) -> Result<String, Refusal> {
 
 /// An error after the first rows breaks off the chunked response.
 async fn results(engine: &Engine, sql: &str) -> Result<Frames> {
-    let (notices, batches) = engine.query_with_notices(sql, flow_model::Zone::UTC).await;
+    let (notices, batches) = engine
+        .query_as(sql, flow_model::Zone::UTC, ResultTypes::Portable)
+        .await;
     let batches = batches?;
     let mut schema = Arc::unwrap_or_clone(batches.schema());
     if !notices.is_empty() {

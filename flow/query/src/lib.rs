@@ -52,6 +52,8 @@ pub use server::{Protocol, serve};
 pub use {
     catalog::Moment,
     columns::Chunk,
+    dialect::scales::without_padding,
+    dialect::source_columns::numeric_as_text,
     interpreter::{Batches, Call, Interpreter, Reply, batches},
     modification::Modification,
     views::{PlannedView, View, ViewKind, ViewText},

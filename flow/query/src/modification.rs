@@ -16,6 +16,7 @@ use postgres_types::Type;
 
 use crate::catalog::{resolve, spelling};
 use crate::dialect::job_values;
+use crate::engine::ResultTypes;
 use crate::erased::Erased;
 use crate::postgres::data_type::{postgres_type, sql_name};
 use crate::{Engine, Error, Result, Rows, columns, expansion, syntax};
@@ -270,7 +271,7 @@ impl Modification {
         zone: Zone,
     ) -> Result<(BTreeSet<String>, BoxStream<'a, Result<Rows>>)> {
         let query = self.query(fields, key)?;
-        let start = Box::pin(engine.query_parsed(query.clone(), zone));
+        let start = Box::pin(engine.query_parsed(query.clone(), zone, ResultTypes::Portable));
         let (notices, batches) = engine.with_notices(&query, start).await;
         let chunks = batches?.map(move |batch| {
             let batch = batch?;

@@ -9,24 +9,34 @@ use flow_model::Zone;
 use futures::future::BoxFuture;
 
 use crate::catalog::{DEFAULT_SCHEMA, TYPED_SCHEMA, spelling};
+use crate::engine::ResultTypes;
 use crate::provider::TABLE_FUNCTIONS;
 use crate::system::SystemTable;
 use crate::walk::visit_relations;
 use crate::{Engine, Moment, Result, TableName, syntax};
 
 impl Engine {
-    /// As [`Self::query_in`], with the catalog's notices about the tables that the query reads.
+    /// Runs a query whose result gets printed, and returns the catalog's notices about its tables.
     #[doc(hidden)]
     pub async fn query_with_notices(
         &self,
         sql: &str,
         zone: Zone,
     ) -> (BTreeSet<String>, Result<SendableRecordBatchStream>) {
+        self.query_as(sql, zone, ResultTypes::Printed).await
+    }
+
+    pub(crate) async fn query_as(
+        &self,
+        sql: &str,
+        zone: Zone,
+        types: ResultTypes,
+    ) -> (BTreeSet<String>, Result<SendableRecordBatchStream>) {
         match syntax::parse_one(sql) {
             Ok(statement) => {
                 self.with_notices(
                     &statement,
-                    Box::pin(self.query_parsed(statement.clone(), zone)),
+                    Box::pin(self.query_parsed(statement.clone(), zone, types)),
                 )
                 .await
             }

@@ -95,8 +95,7 @@ impl SchemaProvider for Namespace {
             .map(|it| it.0)
             .or_else(|| table.typed().filter(|_| self.prefers_typed))
             .unwrap_or(table);
-        let schema =
-            source_columns::schema(&*table, &columns::batch(table.fields(), &[])?.schema());
+        let schema = source_columns::schema(&*table)?;
         let rows = Arc::new(Provider {
             table,
             schema,
@@ -128,8 +127,13 @@ impl Provider {
         self.table.source_type(self.schema.index_of(column).ok()?)
     }
 
-    pub(crate) fn has_sql_types(&self) -> bool {
-        self.table.has_sql_types()
+    /// Returns the scales with which a decimal column of 38 digits stands for a plain `numeric`.
+    pub(crate) fn padded_scales(&self, column: &str) -> &[i8] {
+        match (self.source_type(column), self.table.has_sql_types()) {
+            (Some(_), _) => &[],
+            (None, true) => &[18, 19, 20],
+            (None, false) => &[20],
+        }
     }
 
     /// The index of the column, if the expression is one.
@@ -139,7 +143,7 @@ impl Provider {
 
     /// What a query with these filters needs of the table.
     fn needs(&self, session: &dyn Session, shown: &[usize], filters: &[Expr]) -> Result<Scan> {
-        let schema = columns::batch(self.table.fields(), &[])?.schema();
+        let schema = columns::batch(&source_columns::stored_fields(&*self.table), &[])?.schema();
         let plain = |filter: &Expr| source_columns::plain_filter(&*self.table, filter);
         let filters = &Vec::from_iter(filters.iter().filter_map(plain));
         let compile = |filters: &[Expr]| RowFilter::new(filters, &schema, session);
@@ -232,8 +236,9 @@ impl PartitionStream for Reader {
         let (table, columns) = (Arc::clone(&self.table), self.columns.clone());
         let chunks = Arc::clone(&table).scan_chunks(self.scan.clone());
         let schema = Arc::clone(&self.schema);
+        let fields = source_columns::stored_fields(&*table);
         let batches = chunks.map(move |chunk| {
-            let batch = chunk?.project(table.fields(), &columns)?;
+            let batch = chunk?.project(&fields, &columns)?;
             Ok(source_columns::convert(batch, &schema)?)
         });
         Box::pin(RecordBatchStreamAdapter::new(

@@ -113,6 +113,16 @@ impl Types<'_> {
         Ok(())
     }
 
+    /// As [`Self::equate`], but a row that the query builds is corrected member by member.
+    fn equate_members(self, expr: &mut Expr) -> Result<()> {
+        match expr {
+            Expr::ScalarFunction(row) if row.name() == "struct" => {
+                row.args.iter_mut().try_for_each(|it| self.equate(it))
+            }
+            other => self.equate(other),
+        }
+    }
+
     fn check_order(self, expr: &Expr) -> Result<()> {
         match is_jsonb(&self.of(expr)) {
             true => Err(super::invalid(flow_model::SourceType::Jsonb.refusal("ordering")).into()),
@@ -264,7 +274,7 @@ impl Types<'_> {
                         self.check_order(argument)?;
                         self.rank(argument);
                     } else if it.params.distinct && it.func.name() == "count" {
-                        self.equate(argument)?;
+                        self.equate_members(argument)?;
                         self.unsign_zeros(argument);
                     } else if it.params.distinct && self.has_forms(argument)? {
                         *argument = representative(std::mem::take(argument));
@@ -351,8 +361,11 @@ impl Types<'_> {
     }
 
     fn equate_subquery(self, value: &mut Expr, subquery: &mut Subquery) -> Result<()> {
-        self.equate(value)?;
         let rows = &mut subquery.subquery;
+        match rows.schema().fields().len() {
+            1 => self.equate(value)?,
+            _ => self.equate_members(value)?,
+        }
         let mut columns = Vec::from_iter(rows.schema().columns().into_iter().map(Expr::Column));
         (columns.iter_mut()).try_for_each(|it| Types(rows.schema()).equate(it))?;
         if columns.iter().any(|it| it.try_as_col().is_none()) {

@@ -1,6 +1,10 @@
-//! Refuses the text of a plain `numeric` that a table has stored with a fixed number of places.
+//! Follows a plain `numeric` that a table has padded to a fixed number of places. Nothing tells which
+//! of its trailing zeros PostgreSQL would show, so a result has none, and its text is refused.
 
-use datafusion::arrow::datatypes::DataType;
+use std::sync::Arc;
+
+use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, DFSchema};
 use datafusion::config::ConfigOptions;
@@ -12,7 +16,8 @@ use datafusion::optimizer::AnalyzerRule;
 use flow_model::dialect::LOST_SCALE;
 
 use super::call::Call;
-use super::type_rules::{Class, digits, element_type};
+use super::datum::Datum;
+use super::type_rules::{Class, digits, element_type, with_own_scales};
 use crate::Error;
 use crate::provider::Provider;
 
@@ -21,16 +26,22 @@ const SCALING: [&str; 3] = ["round", "trunc", "trim_scale"];
 
 /// Returns whether each column of a table has a type that stands for a plain `numeric`.
 fn of_table(scan: &TableScan) -> Vec<bool> {
-    let has_sql_types = source_as_provider(&scan.source).is_ok_and(|it| {
-        let any: &dyn std::any::Any = &*it;
-        any.downcast_ref().is_some_and(Provider::has_sql_types)
+    let source = source_as_provider(&scan.source).ok();
+    let provider = source.as_deref().and_then(|it| {
+        let any: &dyn std::any::Any = it;
+        any.downcast_ref::<Provider>()
     });
     let fields = scan.projected_schema.fields().iter();
-    Vec::from_iter(fields.map(|it| match element_type(it.data_type()) {
-        DataType::Decimal128(38, 20) => true,
-        DataType::Decimal128(38, 18 | 19) => has_sql_types,
-        _ => false,
-    }))
+    Vec::from_iter(
+        fields.map(|it| match (element_type(it.data_type()), provider) {
+            (DataType::Decimal128(38, scale), Some(table)) => {
+                table.padded_scales(it.name()).contains(scale)
+            }
+            // The table of a recursive query has only the types of its first rows.
+            (DataType::Decimal128(38, 20), None) => true,
+            _ => false,
+        }),
+    )
 }
 
 /// Returns whether a value takes its scale from one of the `lost` columns. Fails if it is their text.
@@ -113,7 +124,56 @@ fn of_plan(plan: &LogicalPlan, outer: &[Column]) -> Result<Vec<bool>> {
     })
 }
 
-/// The rule that follows such numbers through a plan.
+/// Whether a plan reads such a column.
+pub(crate) fn reads_padded(plan: &LogicalPlan) -> Result<bool> {
+    let mut is_found = false;
+    plan.apply_with_subqueries(|it| {
+        is_found |= matches!(it, LogicalPlan::TableScan(scan) if of_table(scan).contains(&true));
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(is_found)
+}
+
+/// Returns whether each column of an analyzed plan's result takes its places from such a column.
+pub(crate) fn padded_results(plan: &LogicalPlan) -> Result<Vec<bool>> {
+    of_plan(plan, &[])
+}
+
+fn trimmed(value: &Datum, to: &DataType) -> crate::Result<Datum> {
+    match (value, to) {
+        (Datum::Numeric(number), _) => Ok(number.trimmed().into()),
+        (Datum::Other(_), DataType::List(element)) => {
+            let elements = value.elements()?;
+            let elements = elements.iter().map(|it| trimmed(it, element.data_type()));
+            Datum::list(elements.collect::<crate::Result<_>>()?, to)
+        }
+        _ => Ok(value.clone()),
+    }
+}
+
+/// Drops the trailing zeros of the fractions in each column that `is_padded`.
+#[doc(hidden)]
+pub fn without_padding(batch: RecordBatch, is_padded: &[bool]) -> crate::Result<RecordBatch> {
+    if !is_padded.contains(&true) {
+        return Ok(batch);
+    }
+    let (schema, mut columns, _) = batch.into_parts();
+    let mut fields = Vec::from_iter(schema.fields().iter().map(|it| (**it).clone()));
+    for ((column, field), is_padded) in columns.iter_mut().zip(&mut fields).zip(is_padded) {
+        if *is_padded && Class::of(element_type(field.data_type())) == Class::Numeric {
+            let (values, to) = (Datum::column(column)?, with_own_scales(field.data_type()));
+            let values = values.iter().map(|it| trimmed(it, &to));
+            *column = Datum::collect(values.collect::<crate::Result<_>>()?, &to)?;
+            field.set_data_type(to);
+        }
+    }
+    Ok(RecordBatch::try_new(
+        Arc::new(Schema::new(fields)),
+        columns,
+    )?)
+}
+
+/// The rule that refuses the text of such numbers.
 #[derive(Debug)]
 pub(super) struct Scales;
 

@@ -1,19 +1,20 @@
-//! Gives the text of a captured `char(n)`, time, interval or JSON the type that the dialect has for it.
+//! Gives the text of a `char(n)`, time, interval, JSON or plain `numeric` the type that the dialect has for it.
 
 use std::sync::Arc;
 
 use chrono_tz::Tz;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::functions::string::expr_fn::rtrim;
 use datafusion::logical_expr::{Expr, Operator, lit};
-use flow_model::SourceType;
+use flow_model::{DataType as T, Field, SourceType};
 
 use super::cast::Target;
 use super::datum::Datum;
 use super::planner::literal_text;
 use super::text_types::TextType;
-use super::type_rules::{INTERVAL, TIME};
-use crate::{Result, Table};
+use super::type_rules::{INTERVAL, TIME, with_own_scales};
+use crate::{Error, Result, Table, columns};
 
 /// Returns the type of a column of text, or of arrays of text, that has this source type.
 pub(super) fn data_type(plain: &DataType, source: Option<&SourceType>) -> DataType {
@@ -39,14 +40,45 @@ pub(super) fn convert_column(column: ArrayRef, to: &DataType) -> Result<ArrayRef
     Datum::collect(values.collect::<Result<_>>()?, to)
 }
 
-/// Returns the schema that queries see of a table whose rows have the `plain` one.
-pub(crate) fn schema(table: &dyn Table, plain: &Schema) -> SchemaRef {
-    let fields = plain.fields().iter().enumerate().map(|(at, field)| {
+/// Returns the type of the text of a plain `numeric`, or of arrays of them, if it is one of these.
+#[doc(hidden)]
+pub fn numeric_as_text(data_type: &T) -> Option<T> {
+    match data_type {
+        T::Decimal(38, 20) => Some(T::String),
+        T::Array(element) => numeric_as_text(element).map(T::array),
+        _ => None,
+    }
+}
+
+/// Returns the type in which the rows have a plain `numeric`, if that is text.
+fn numeric_text(table: &dyn Table, column: usize) -> Option<T> {
+    numeric_as_text(&table.fields()[column].data_type)
+        .filter(|_| table.source_type(column) == Some(SourceType::Opaque))
+}
+
+/// Returns the columns as the rows of a table have them.
+pub(crate) fn stored_fields(table: &dyn Table) -> Vec<Field> {
+    let mut fields = table.fields().to_vec();
+    for (at, field) in fields.iter_mut().enumerate() {
+        if let Some(text) = numeric_text(table, at) {
+            field.data_type = text;
+        }
+    }
+    fields
+}
+
+/// Returns the schema that queries see of a table.
+pub(crate) fn schema(table: &dyn Table) -> Result<SchemaRef> {
+    let declared = columns::batch(table.fields(), &[])?.schema();
+    let fields = declared.fields().iter().enumerate().map(|(at, field)| {
         (**field)
             .clone()
-            .with_data_type(data_type(field.data_type(), table.source_type(at).as_ref()))
+            .with_data_type(match numeric_text(table, at).is_some() {
+                true => with_own_scales(field.data_type()),
+                false => data_type(field.data_type(), table.source_type(at).as_ref()),
+            })
     });
-    Arc::new(Schema::new(Vec::from_iter(fields)))
+    Ok(Arc::new(Schema::new(Vec::from_iter(fields))))
 }
 
 /// Converts a table's rows to the same columns of its [`schema`].
@@ -57,7 +89,11 @@ pub(crate) fn convert(batch: RecordBatch, schema: &SchemaRef) -> Result<RecordBa
     let (_, columns, rows) = batch.into_parts();
     let columns = columns.into_iter().zip(schema.fields());
     let columns = columns
-        .map(|(it, field)| convert_column(it, field.data_type()))
+        .map(|(it, field)| {
+            convert_column(it, field.data_type()).map_err(|cause| {
+                Error::new(cause.code, format!("column `{}`: {cause}", field.name()))
+            })
+        })
         .collect::<Result<_>>()?;
     let options = RecordBatchOptions::new().with_row_count(Some(rows));
     Ok(RecordBatch::try_new_with_options(
@@ -69,26 +105,38 @@ pub(crate) fn convert(batch: RecordBatch, schema: &SchemaRef) -> Result<RecordBa
 
 /// Returns a filter in a form that holds for the table's own rows, if there is one.
 pub(crate) fn plain_filter(table: &dyn Table, filter: &Expr) -> Option<Expr> {
-    let source =
-        |name: &str| table.source_type(table.fields().iter().position(|it| it.name == name)?);
-    let is_converted = |it| data_type(&DataType::Utf8, Some(&it)) != DataType::Utf8;
-    if !filter
-        .column_refs()
-        .iter()
-        .any(|it| source(&it.name).is_some_and(is_converted))
-    {
+    let index = |name: &str| table.fields().iter().position(|it| it.name == name);
+    let is_converted = |at: usize| {
+        let own = &table.fields()[at].data_type;
+        let converts = |it: SourceType| {
+            it.tagged(own) != *own && data_type(&DataType::Utf8, Some(&it)) != DataType::Utf8
+        };
+        numeric_text(table, at).is_some() || table.source_type(at).is_some_and(converts)
+    };
+    let mut used = filter.column_refs().into_iter();
+    if !used.any(|it| index(&it.name).is_some_and(is_converted)) {
         return Some(filter.clone());
     }
     // This lets a table find a row by a key of the type `char(n)`.
     if let Expr::BinaryExpr(test) = filter
         && let (Expr::ScalarFunction(key), Operator::Eq) = (&*test.left, test.op)
         && key.name() == Target::from(DataType::Utf8).call_name()
-        && let [Expr::Column(column)] = &key.args[..]
-        && let SourceType::Padded(Some(length)) = source(&column.name)?
+        && let [stored @ Expr::Column(column)] = &key.args[..]
+        && let SourceType::Padded(length) = table.source_type(index(&column.name)?)?
     {
         let text = literal_text(&test.right)?;
+        let Some(length) = length else {
+            // Any number of blanks may follow, and `!` is the character after the blank.
+            let above = stored.clone().gt_eq(lit(text));
+            let below = stored.clone().lt(lit(format!("{text}!")));
+            return Some(
+                above
+                    .and(below)
+                    .and(rtrim(vec![stored.clone()]).eq(lit(text))),
+            );
+        };
         let blanks = " ".repeat((length as usize).saturating_sub(text.chars().count()));
-        return Some(key.args[0].clone().eq(lit(text.to_owned() + &blanks)));
+        return Some(stored.clone().eq(lit(text.to_owned() + &blanks)));
     }
     None
 }

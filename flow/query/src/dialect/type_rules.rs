@@ -160,6 +160,14 @@ pub(super) fn variable(scale: i64) -> DataType {
     }
 }
 
+/// The type in which each of these exact numbers, or of the elements of these arrays, has its own scale.
+pub(super) fn with_own_scales(data_type: &DataType) -> DataType {
+    match data_type {
+        DataType::List(element) => DataType::new_list(with_own_scales(element.data_type()), true),
+        number => variable(digits(number).1),
+    }
+}
+
 /// The digits of an exact number before and after its point.
 pub(super) fn digits(data_type: &DataType) -> (i64, i64) {
     use DataType as T;
@@ -213,6 +221,14 @@ pub(super) fn common_integer(types: &[DataType]) -> DataType {
         Some(..=5) => DataType::Int16,
         Some(..=10) => DataType::Int32,
         _ => DataType::Int64,
+    }
+}
+
+/// As [`portable_type`], for a client that prints text. There a decimal keeps its own scale.
+pub(crate) fn printed_type(data_type: &DataType) -> Option<DataType> {
+    match element_type(data_type) {
+        DataType::Decimal256(_, VARIABLE_SCALE) => None,
+        _ => portable_type(data_type),
     }
 }
 

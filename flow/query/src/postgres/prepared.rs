@@ -24,6 +24,7 @@ use super::data_type::{arrow_type, postgres_type};
 use super::interpreted::{self, Request};
 use super::session::{Session, returns_rows, tagged};
 use super::{decode, encode};
+use crate::engine::ResultTypes;
 use crate::erased::Erased;
 use crate::error::code;
 use crate::text::text;
@@ -244,6 +245,7 @@ impl Session {
             .run(
                 self.plan(query).await?.with_param_values(values)?,
                 Some(self.settings.zone()),
+                ResultTypes::Postgres,
             )
             .await
     }

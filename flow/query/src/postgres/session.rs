@@ -33,6 +33,7 @@ use super::interpreted::{self, Request};
 use super::prepared::Prepared;
 use super::retained::Retained;
 use super::settings::{Settings, check_isolation};
+use crate::engine::ResultTypes;
 use crate::erased::Erased;
 use crate::error::code;
 use crate::{Engine, Error, Interpreter, Result, syntax, text_batch};
@@ -128,14 +129,14 @@ impl Session {
             } => self.cursors().fetch(name, direction),
             Statement::ShowVariable { .. } => {
                 self.engine
-                    .run(self.plan(statement).await?, Some(self.settings.zone()))
+                    .run(
+                        self.plan(statement).await?,
+                        Some(self.settings.zone()),
+                        ResultTypes::Postgres,
+                    )
                     .await
             }
-            _ => {
-                self.engine
-                    .execute(statement, Some(self.settings.zone()))
-                    .await
-            }
+            _ => self.engine.execute(statement, self.settings.zone()).await,
         }
     }
 

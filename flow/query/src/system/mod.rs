@@ -16,9 +16,9 @@ use self::definitions::definition;
 use self::listing::{Key, Listed};
 pub(crate) use self::listing::{key_definitions, tables, view_definitions};
 use crate::catalog::DEFAULT_SCHEMA;
-use crate::dialect::KEYWORDS;
+use crate::dialect::{KEYWORDS, source_columns};
 use crate::postgres::data_type::{postgres_type, sql_name};
-use crate::{Catalog, Result, Rows, Scan, Table, ViewKind, columns};
+use crate::{Catalog, Result, Rows, Scan, Table, ViewKind};
 
 pub(crate) const PG_CATALOG: &str = "pg_catalog";
 /// PostgreSQL's id of the access method `btree`.
@@ -370,14 +370,15 @@ impl SystemTable {
         let Ok(opened) = self.catalog.open(&listed.table).await else {
             return Ok(Vec::new());
         };
+        let schema = source_columns::schema(&*opened)?;
         let column_row = |(index, field): (usize, &Field)| {
-            let postgres = postgres_type(columns::array(&field.data_type, &[])?.data_type());
+            let postgres = postgres_type(schema.field(index).data_type());
             let facts = self.facts.iter().zip(row.clone());
             let values =
                 facts.map(|(fact, value)| fact.of_column(index, field, &postgres).unwrap_or(value));
-            Ok(values.collect())
+            Vec::from_iter(values)
         };
-        opened.fields().iter().enumerate().map(column_row).collect()
+        Ok(opened.fields().iter().enumerate().map(column_row).collect())
     }
 }
 

@@ -385,6 +385,7 @@ impl ClusterCatalog {
                 None,
             ),
             entry.published.source_types.clone(),
+            entry.published.owns_topic(),
             self.records().await?,
             Arc::clone(store),
         )?;

@@ -176,9 +176,10 @@ impl LocalCopy {
 
 /// A topic of events as queries read it.
 pub(super) struct ChangeTable {
-    /// The definition, with [`ORIGIN`] after its columns.
+    /// The definition, with the stored types and with [`ORIGIN`] after its columns.
     table: flow_plan::Table,
     fields: Vec<Field>,
+    stored_fields: Vec<Field>,
     source_types: BTreeMap<String, String>,
     copy: SharedCopy,
     records: Arc<Records>,
@@ -194,6 +195,15 @@ impl ChangeTable {
         store: Arc<LazyStore>,
     ) -> Self {
         let fields = table.columns.iter().map(Column::field).collect();
+        for (at, column) in table.columns.iter_mut().enumerate() {
+            // The text of a plain `numeric` has its scale. A key must identify and order rows by its value.
+            if !table.primary_key.contains(&at)
+                && let Some(text) = flow_query::numeric_as_text(&column.data_type)
+            {
+                column.data_type = text;
+            }
+        }
+        let stored_fields = table.columns.iter().map(Column::field).collect();
         table.columns.extend(
             ORIGIN.map(|(key, data_type)| {
                 Column::new(Field::new("", data_type), Some(key.to_owned()))
@@ -202,6 +212,7 @@ impl ChangeTable {
         Self {
             table,
             fields,
+            stored_fields,
             source_types,
             copy,
             records,
@@ -291,7 +302,15 @@ impl ChangeTable {
             () = sender.closed() => return Ok(()),
         };
         let emit = move |rows| sender.blocking_send(rows).is_ok();
-        let send = move || rows.scan(copy, &scan, &self.table.primary_key, &self.fields, emit);
+        let send = move || {
+            rows.scan(
+                copy,
+                &scan,
+                &self.table.primary_key,
+                &self.stored_fields,
+                emit,
+            )
+        };
         tokio::task::spawn_blocking(send).await.map_err(panicked)?
     }
 }
@@ -308,6 +327,9 @@ impl Table for ChangeTable {
     fn with_record_columns(&self) -> Option<Arc<dyn Table>> {
         let mut table = Some(self.table.clone()).filter(|it| !it.primary_key.is_empty())?;
         table.columns.truncate(self.fields.len());
+        for (column, field) in table.columns.iter_mut().zip(&self.fields) {
+            column.data_type = field.data_type.clone();
+        }
         add_record_columns(&mut table);
         // It has a copy for one query, so that the other queries keep theirs.
         Some(Arc::new(Self::new(
@@ -320,6 +342,9 @@ impl Table for ChangeTable {
     }
 
     fn source_type(&self, column: usize) -> Option<SourceType> {
+        if self.stored_fields[column].data_type != self.fields[column].data_type {
+            return Some(SourceType::Opaque);
+        }
         SourceType::parse(self.source_types.get(&self.fields[column].name)?)
     }
 

@@ -58,6 +58,8 @@ pub(super) struct JobTable {
     format: TableFormat,
     fields: Vec<Field>,
     source_types: BTreeMap<String, String>,
+    /// Whether a statement with PostgreSQL's types has created it.
+    has_sql_types: bool,
     primary_key: Vec<usize>,
     /// The columns by which a change finds its row.
     identity: Vec<usize>,
@@ -80,6 +82,7 @@ impl JobTable {
     pub(super) fn new(
         mut table: flow_plan::Table,
         source_types: BTreeMap<String, String>,
+        has_sql_types: bool,
         records: Arc<Records>,
         store: Arc<RowStore>,
     ) -> Result<Self> {
@@ -113,6 +116,7 @@ impl JobTable {
             format,
             fields: fields.collect(),
             source_types,
+            has_sql_types,
             primary_key: table.primary_key,
             identity,
             copy: Arc::default(),
@@ -294,6 +298,7 @@ impl Table for JobTable {
             Self::new(
                 table,
                 self.source_types.clone(),
+                self.has_sql_types,
                 Arc::clone(&self.records),
                 Arc::clone(&self.store),
             )
@@ -304,11 +309,14 @@ impl Table for JobTable {
     }
 
     fn has_sql_types(&self) -> bool {
-        true
+        self.has_sql_types
     }
 
     fn source_type(&self, column: usize) -> Option<SourceType> {
-        SourceType::parse(self.source_types.get(&self.fields[column].name)?)
+        match self.source_types.get(&self.fields[column].name)? {
+            declared if declared.starts_with("numeric(") => Some(SourceType::Padded(None)),
+            other => SourceType::parse(other),
+        }
     }
 
     fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Rows>> {

@@ -14,6 +14,8 @@ pub(super) struct StreamingQuery {
     job: RunningJob,
     results: mpsc::Receiver<Vec<Row>>,
     pub(super) fields: Vec<Field>,
+    /// Whether each column stands for a plain `numeric`.
+    is_padded: Vec<bool>,
     updates: bool,
     /// The rows that a LIMIT still allows.
     remaining: usize,
@@ -38,6 +40,13 @@ pub(super) fn fields(plan: &Plan) -> Vec<Field> {
         .collect()
 }
 
+fn is_plain_numeric(data_type: &DataType) -> bool {
+    match data_type {
+        DataType::Array(element) => is_plain_numeric(element),
+        other => matches!(other, DataType::Decimal(38, 18..=20)),
+    }
+}
+
 impl StreamingQuery {
     pub(super) fn start(
         mut job: Job,
@@ -46,12 +55,19 @@ impl StreamingQuery {
     ) -> Result<Self> {
         let (sink, fields) = (sink(&job.plan), fields(&job.plan));
         let (updates, remaining) = (sink.updates, limit(&job.plan, sink).unwrap_or(usize::MAX));
+        let is_exact = job.plan.is_exact(0);
+        let is_padded = Vec::from_iter(
+            fields
+                .iter()
+                .map(|it| is_exact && is_plain_numeric(&it.data_type)),
+        );
         let (sender, results) = mpsc::channel(1);
         job.results = Some(sender);
         Ok(Self {
             job: RunningJob::start(job, environment)?,
             results,
             fields,
+            is_padded,
             updates,
             remaining,
             _slot: slot,
@@ -74,15 +90,16 @@ impl StreamingQuery {
                 .chain(row.values)
                 .collect()
         });
-        Ok(Some(flow_query::batch(
-            &self.fields,
-            &rows.collect::<Vec<_>>(),
-        )?))
+        Ok(Some(self.batch(&rows.collect::<Vec<_>>())?))
+    }
+
+    fn batch(&self, rows: &[Vec<Value>]) -> flow_query::Result<RecordBatch> {
+        flow_query::without_padding(flow_query::batch(&self.fields, rows)?, &self.is_padded)
     }
 
     /// Returns its rows, followed by its error.
     pub(super) fn into_batches(self) -> flow_query::Result<Batches> {
-        let schema = flow_query::batch(&self.fields, &[])?.schema();
+        let schema = self.batch(&[])?.schema();
         let batches = stream::try_unfold(self, |mut query| async {
             match query.next().await? {
                 Some(batch) => Ok(Some((batch, query))),

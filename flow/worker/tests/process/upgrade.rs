@@ -391,7 +391,7 @@ fn a_view_of_release_0_5_0_and_its_savepoint_keep_their_types() {
         workspace.write("job.sql", script(table));
         workspace.write(
             "ask.sql",
-            format!("SELECT mean, place FROM {table} WHERE k = 'a'"),
+            format!("SELECT mean, place, arrow_typeof(mean) = 'Float64' AS is_double FROM {table} WHERE k = 'a'"),
         );
         let flow = |command: &str| {
             workspace
@@ -399,18 +399,18 @@ fn a_view_of_release_0_5_0_and_its_savepoint_keep_their_types() {
                 .succeeds()
         };
         flow(&format!("run job.sql --name {flags}"));
-        flow("sql -f ask.sql -o csv").replace("mean,place\n", "")
+        flow("sql -f ask.sql -o csv").replace("mean,place,is_double\n", "")
     };
-    assert_eq!(run("means", "job"), "1.5,2\n");
+    assert_eq!(run("means", "job"), "1.5,2,true\n");
     for part in ["format", "states"] {
         assert_eq!(manifest(&broker)[part], stored[part]);
     }
     assert_eq!(
         run("restored", "restored --from-savepoint job/s"),
-        "1.5,2\n"
+        "1.5,2,true\n"
     );
-    assert_eq!(run("means", "job --reset"), "1.5,2\n");
-    assert_eq!(run("fresh", "fresh"), "1.5000000000000000000,2\n");
+    assert_eq!(run("means", "job --reset"), "1.5,2,true\n");
+    assert_eq!(run("fresh", "fresh"), "1.5,2,false\n");
 }
 
 /// `options` are those that the stored job has on its source tables.

@@ -46,6 +46,21 @@ SET TIME ZONE 'Asia/Tokyo';
 UPDATE stock SET at = TIMESTAMPTZ '2025-01-01 20:00:00+00';
 SELECT at, '{"a":[7]}'::json #>> '{a,0}' FROM stock WHERE id = 1;
 
+CREATE TABLE parts (code CHAR(4) PRIMARY KEY, kind CHAR(3), cost NUMERIC, rate NUMERIC(38, 18), fee NUMERIC(5, 2));
+INSERT INTO parts VALUES ('a', 'é', 9.99, 1.5, 2.5), ('bc  ', 'xy   ', 20, NULL, NULL), ('d', NULL, 0.125, 2, 1);
+UPDATE parts SET kind = 'z', code = code WHERE code = 'd ';
+SELECT code, kind, length(kind), kind || '!' AS a, cost, cost * 3 AS b, rate, rate::text AS c, coalesce(fee, 0) AS d,
+  interval '90 minutes' AS e FROM parts WHERE kind IN ('é ', 'xy', 'z') ORDER BY code
+
+SELECT sum(cost) AS a, min(cost) AS b, (SELECT cost FROM parts WHERE code = 'bc') AS c FROM parts
+
+SELECT sum(cost) AS a FROM parts /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */
+
+INSERT INTO parts (code) VALUES ('abcde')
+-- error: too long for column `code`
+
+DROP TABLE parts
+
 SHOW TABLES
 -- rows: public|counted;public|payments;public|priced;public|stock;worth|worth
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_client::Producer;
+use thalweg_client::tables::DEFINITION;
 
 use super::{Cluster, PAYMENTS, REVENUE};
 use crate::broker::{batches, record};
@@ -250,6 +251,9 @@ fn tables_and_plain_views_have_the_values_of_postgresql_or_refuse() {
         SELECT * FROM m ORDER BY 1
         UPDATE a SET s = 'long'::varchar(3), t = date_trunc('milliseconds', z + interval '0.0015 seconds')::time WHERE id = 2
         SELECT s, z, t, trim_scale(n)::text, round(n / 3, 2) || '' FROM a ORDER BY id
+        SELECT n, n * 3, ARRAY[n], (SELECT sum(n) FROM a) FROM a UNION ALL SELECT 1, 2, NULL, 3 ORDER BY 1
+        CREATE MATERIALIZED VIEW total AS SELECT sum(n) AS n FROM a
+        SELECT n FROM total
         SELECT string_agg(s, ',' ORDER BY n) FROM a");
     for sql in script.lines() {
         assert_eq!(ours.sql(sql), theirs.sql(sql), "{sql}");
@@ -333,4 +337,120 @@ fn a_script_for_views_that_last_a_session_runs_again_and_after_an_edit() {
     ] {
         assert_eq!(run(script), value, "{script}");
     }
+}
+
+#[test]
+fn the_definitions_of_three_processes_all_count_or_are_refused() {
+    let cluster = Cluster::start("");
+    cluster
+        .psql("CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1)")
+        .succeeds();
+    let others = [(); 2].map(|()| cluster.flow("serve --postgres-writes on"));
+    let urls = [
+        url(&others[0], "postgresql"),
+        url(&others[1], "postgresql"),
+        cluster.postgres.clone(),
+    ];
+    let at_once =
+        |sql: &str| [0, 1, 2].map(|at| psql(&urls[at], &sql.replace('#', &at.to_string())));
+
+    for client in
+        at_once("ALTER TABLE t ADD a# INT; ALTER TABLE t ADD b# INT; ALTER TABLE t ADD c# INT")
+    {
+        client.succeeds();
+    }
+    // The definition that is stored with the topic, and the latest schema, have all columns too.
+    let entries = cluster.broker.client.table_entries(Some("t"));
+    let entries = cluster.broker.runtime.block_on(entries).unwrap();
+    assert_eq!(entries["t"][DEFINITION].matches("nullable").count(), 10);
+    for table in ["t", "topics.t"] {
+        cluster.becomes(
+            &format!("SELECT id, a0, a1, a2, b0, b1, b2, c0, c1, c2 FROM {table}"),
+            "1|||||||||\n",
+        );
+    }
+
+    let winners = |sql: &str| {
+        let mut clients = at_once(sql);
+        Vec::from_iter((0..3).filter(|at| clients[*at].exit_code() == Some(0)))
+    };
+    assert_eq!(winners("ALTER TABLE t ADD same INT").len(), 1);
+    let created = winners("CREATE MATERIALIZED VIEW m AS SELECT id FROM t WHERE id <> 1#");
+    assert_eq!(created.len(), 1);
+    let definition = cluster.psql("SHOW CREATE VIEW m").succeeds();
+    assert!(
+        definition.contains(&format!("<> 1{}", created[0])),
+        "{definition}"
+    );
+    cluster
+        .psql("CREATE OR REPLACE MATERIALIZED VIEW m AS SELECT id FROM t")
+        .succeeds();
+    cluster.becomes("SELECT * FROM m", "1\n");
+}
+
+#[test]
+fn a_char_column_is_padded_and_compares_without_its_blanks() {
+    let (cluster, server) = (
+        Cluster::start("num.partitions=1"),
+        Postgres::start("SELECT 1"),
+    );
+    let (ours, theirs) = (
+        Connection::open(&cluster.postgres),
+        server.connect("postgres"),
+    );
+    let agree = |sql: &str| assert_eq!(ours.sql(sql), theirs.sql(sql), "{sql}");
+    let create = "CREATE TABLE t (k CHAR(3) PRIMARY KEY, c CHAR(5), n INT)";
+    ours.sql(&format!("{create} WITH ('value.format' = 'json')"));
+    theirs.sql(create);
+    agree("INSERT INTO t VALUES ('a', 'paid', 1), ('b ', 'new   ', 2), ('a b', NULL, 4)");
+    agree("ALTER TABLE t ADD one CHAR, ADD list CHAR(2)[]");
+    agree("UPDATE t SET one = 'x ', list = ARRAY['y', NULL] WHERE c = 'new'");
+    agree(
+        "SELECT *, c LIKE 'paid' AS a, octet_length(c), concat(c, k), c || k AS b FROM t ORDER BY k",
+    );
+    agree(
+        "SELECT data_type FROM information_schema.columns WHERE table_name = 't' AND column_name = 'c'",
+    );
+
+    // A producer does not pad its values.
+    let mut row = record(r#"{"k":"p","c":"paid","n":8}"#);
+    row.key = Some(br#"{"k":"p"}"#);
+    cluster.broker.send(batches("t", 0, [row]));
+    theirs.sql("INSERT INTO t VALUES ('p', 'paid', 8)");
+    let queries = [
+        "SELECT c::text AS a, sum(n) AS n FROM t GROUP BY c",
+        "SELECT k::text AS a, n FROM t WHERE k = 'a' OR k = 'p ' OR c < 'paid'",
+        "SELECT a.n AS a, b.n FROM t a JOIN t b USING (c)",
+    ];
+    for (at, query) in queries.iter().enumerate() {
+        ours.sql(&format!("CREATE MATERIALIZED VIEW v{at} AS {query}"));
+    }
+    for change in [
+        "SELECT 1",
+        "UPDATE t SET n = n * 10, k = k WHERE k <> 'b'",
+        "DELETE FROM t WHERE k = 'p'",
+    ] {
+        agree(change);
+        for key in ["a", "p", "p  "] {
+            agree(&format!(
+                "SELECT n FROM t WHERE k = '{key}' ORDER BY n LIMIT 1"
+            ));
+        }
+        for (at, query) in queries.iter().enumerate() {
+            let query = format!("{query} ORDER BY 1, 2");
+            agree(&query);
+            cluster.becomes(
+                &format!("SELECT * FROM v{at} ORDER BY 1, 2"),
+                &(theirs.sql(&query) + "\n"),
+            );
+        }
+    }
+
+    agree("CREATE TABLE copies (n INT PRIMARY KEY, s TEXT, c CHAR(4), k CHAR(6))");
+    let copy = "INSERT INTO copies SELECT n, c AS s, c, k FROM t";
+    theirs.sql(copy);
+    cluster.workspace.write("copy.sql", copy);
+    cluster.flow("deploy copy.sql").succeeds();
+    let all = "SELECT s, c, k, n FROM copies ORDER BY n";
+    cluster.becomes(all, &(theirs.sql(all) + "\n"));
 }

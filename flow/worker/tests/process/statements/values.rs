@@ -155,3 +155,59 @@ fn a_value_that_no_longer_exists_stops_neither_a_query_nor_a_view() {
     cluster.becomes(&total, "4|2\n");
     cluster.becomes("SELECT * FROM total", "4|2\n");
 }
+
+#[test]
+fn a_captured_numeric_has_its_own_scale_in_a_query() {
+    let cluster = Cluster::start("");
+    let server = Postgres::start(
+        "CREATE TABLE t (id numeric PRIMARY KEY, u numeric, list numeric[]);
+         INSERT INTO t VALUES (1, 9.99, '{1.50,2}'), (2, 10.50, '{NULL}'), (3, 10.5, NULL), (4, 200, '{}'), (5, NULL, NULL)",
+    );
+    let source = format!(
+        "meta: {{name: shop, type: postgres-source, topic: shop}}\n\
+         postgres: {{url: '{}', tables: [t], topic-per-table: true}}",
+        server.url("postgres")
+    );
+    cluster.workspace.write("shop.yaml", &source);
+    cluster.flow("deploy shop.yaml").succeeds();
+    cluster.becomes(&format!("{CAPTURED} SELECT count(*) FROM t"), "5\n");
+    let (theirs, ours) = (
+        server.connect("postgres"),
+        Connection::open(&cluster.postgres),
+    );
+    let printed = "SELECT id, u, '$' || u AS a, u * 2 AS b, (u / 3)::text AS c FROM t WHERE u > 9.99 ORDER BY u DESC, id LIMIT 3";
+    for query in [
+        printed,
+        "SELECT list, list::text, list[1], 1.5 = ANY (list) FROM t ORDER BY id",
+        "SELECT sum(u), avg(u), min(u), count(DISTINCT u), sum(u * u), stddev(u) FROM t",
+        "SELECT count(*), sum(u) OVER (ORDER BY u RANGE 1 PRECEDING) > 11 FROM t WHERE u IN (9.990, 200) GROUP BY u ORDER BY u",
+        "SELECT a.id, b.id FROM t a JOIN t b ON a.u = b.u OR a.id * 100 = b.u ORDER BY 1, 2",
+        "SELECT u FROM t WHERE id = 2",
+        "SELECT count(DISTINCT (k, u)) FROM (SELECT 1 AS k, u FROM t) x",
+        "SELECT id FROM t WHERE (id, u) IN (SELECT id + 1, u FROM t)",
+        "SELECT id FROM t WHERE (id, u) IN (SELECT id, 10.500 FROM t) ORDER BY id",
+        "SELECT id FROM t WHERE (id, id) IN (SELECT id, u - 8.5 FROM t) ORDER BY id",
+    ] {
+        assert_eq!(
+            ours.sql(&format!("{CAPTURED} {query}")),
+            theirs.sql(query),
+            "{query}"
+        );
+    }
+    let shown = cluster.shell(&format!("{CAPTURED} {printed}")).succeeds();
+    assert_eq!(
+        shown.replace(',', "|"),
+        format!("id|u|a|b|c\n{}\n", theirs.sql(printed))
+    );
+    let with_offset = r#"SELECT u FROM typed."shop.public.t" WHERE _offset >= 0 AND id = 2"#;
+    assert_eq!(ours.sql(with_offset), "10.50");
+
+    // A view has one scale for its column, and shows no zeros that its values may not have had.
+    ours.sql(&format!(
+        "CREATE MATERIALIZED VIEW v AS {CAPTURED} SELECT id, u FROM t"
+    ));
+    cluster.becomes(
+        "SELECT u FROM v WHERE id < 5 ORDER BY id",
+        "9.99\n10.5\n10.5\n200\n",
+    );
+}
