@@ -269,8 +269,6 @@ impl Engine {
                 columns.push(Planned::Column(column.ok_or_else(lost)?.clone()).alias(&field.name));
             }
             let plan = LogicalPlan::Projection(Projection::try_new(columns, Arc::new(plan))?);
-            // DataFusion drops the ORDER BY of a table without a limit, but PostgreSQL keeps it.
-            let plan = LogicalPlanBuilder::from(plan).limit(0, None)?.build()?;
             Ok(Arc::new(ViewTable::new(plan, None)) as Arc<dyn TableProvider>)
         })
     }

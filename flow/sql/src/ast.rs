@@ -237,6 +237,7 @@ pub(crate) struct Joined {
     pub(crate) on: Option<Term>,
     pub(crate) using: Vec<Name>,
     pub(crate) is_natural: bool,
+    pub(crate) follows_comma: bool,
     /// What a `STATE_TTL` hint says of it.
     pub(crate) ttl_ms: Option<i64>,
     /// What a `LOOKUP` hint says of it.

@@ -39,6 +39,7 @@ mod representative;
 pub(crate) mod scales;
 mod series;
 mod shared_columns;
+mod sorted_inputs;
 pub(crate) mod source_columns;
 mod source_types;
 mod strings;
@@ -85,6 +86,7 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionState {
     rules.push(Arc::new(scales::Scales));
     rules.push(Arc::new(analysis::AfterCoercion));
     rules.push(Arc::new(fences::Fences));
+    rules.push(Arc::new(sorted_inputs::SortedInputs));
     // No table takes a physical filter, and this rule would copy it through the fences.
     let mut physical = PhysicalOptimizer::new().rules;
     physical.retain(|it| !it.name().starts_with("FilterPushdown"));
@@ -97,6 +99,8 @@ pub(crate) fn install(builder: SessionStateBuilder) -> SessionState {
     options.execution.time_zone = Some(crate::columns::ZONE.parse().expect("the zone exists"));
     options.sql_parser.collect_spans = true;
     options.sql_parser.parse_float_as_decimal = true;
+    // PostgreSQL keeps the order of a subquery or a view, and a `LIMIT` on top relies on that.
+    options.sql_parser.enable_subquery_sort_elimination = false;
     *builder.expr_planners() = Some(planners);
     let functions = builder.scalar_functions().get_or_insert_default();
     for name in call::names().chain(planner::SPECIAL_FORMS) {

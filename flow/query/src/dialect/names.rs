@@ -7,18 +7,20 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    Distinct, ExceptSelectItem, Expr, GroupByExpr, Ident, JoinConstraint, JoinOperator, ObjectName,
-    OrderByKind, PipeOperator, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
-    TableFactor, Value, VisitMut, VisitorMut, WildcardAdditionalOptions,
+    Distinct, ExceptSelectItem, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr,
+    Ident, JoinConstraint, JoinOperator, ObjectName, OrderByKind, PipeOperator, Query, Select,
+    SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableFactor, Value, VisitMut, VisitorMut,
+    WildcardAdditionalOptions,
 };
 
 use super::planner::{CAST, INPUT_COLUMN, UNIFY};
 use super::shared_columns::merge;
 use super::translate::{arguments, call, take, text};
 use super::unsupported;
-use crate::Result;
+use crate::error::code;
 use crate::syntax::parts;
-use crate::walk::{visit_relations, walk_mut};
+use crate::walk::{visit_expressions, visit_relations, walk_mut};
+use crate::{Error, Result};
 
 /// Replaces the unqualified names outside subqueries. Tells whether there was one to replace.
 fn replace_names(node: &mut impl VisitMut, replacement: impl Fn(&Ident) -> Option<Expr>) -> bool {
@@ -314,6 +316,7 @@ fn resolve_result(key: &mut Expr, items: &[SelectItem]) -> Result<()> {
 
 /// Resolves the columns that joins share, and lets no result hide an input from `GROUP BY`.
 pub(super) fn resolve_select(select: &mut Select) -> Result<()> {
+    check_misread(select)?;
     resolve_shared(select)?;
     resolve_distinct(select)?;
     if let GroupByExpr::Expressions(keys, _) = &mut select.group_by {
@@ -349,6 +352,72 @@ pub(super) fn check_single_use(query: &Query) -> Result<()> {
                 "a second use of a WITH query that has random values",
             ));
         }
+    }
+    Ok(())
+}
+
+/// Fails for a name that means a `WITH` query in another case, so that no table of that name is read. The
+/// statement is then planned again with its names folded.
+pub(super) fn check_case_of_tables(query: &Query) -> Result<()> {
+    let tables = query.with.as_ref().map_or(&[][..], |it| &it.cte_tables);
+    let names = || tables.iter().map(|it| &it.alias.name);
+    for (at, own) in names().enumerate().filter(|it| it.1.quote_style.is_none()) {
+        let check = |relation: &ObjectName| match &relation.0[..] {
+            [part]
+                if let Some(name) = part.as_ident().filter(|it| it.quote_style.is_none())
+                    && name.value.eq_ignore_ascii_case(&own.value)
+                    && names().all(|it| it.value != name.value) =>
+            {
+                let message = format!(
+                    "{name} differs from the WITH query {own} only in case; spell them alike, or rename that query"
+                );
+                ControlFlow::Break(Error::new(code::UNDEFINED_TABLE, message))
+            }
+            _ => ControlFlow::Continue(()),
+        };
+        let mut later = tables[at + 1..].iter();
+        let found = later.find_map(|it| visit_relations(&it.query, check).break_value());
+        if let Some(error) = found.or_else(|| visit_relations(&query.body, check).break_value()) {
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+/// Fails for what DataFusion reads as something else: `ISNULL` as an alias, and `count(t.*)` as
+/// `count(*)`, which also counts the rows that an outer join has not found in `t`.
+fn check_misread(select: &Select) -> Result<()> {
+    use JoinOperator::{FullOuter, Left, LeftOuter, Right, RightOuter};
+    let is_test = |item: &SelectItem| {
+        matches!(item, SelectItem::ExprWithAlias { expr, alias }
+            if !matches!(expr, Expr::IsNull(_)) && alias.quote_style.is_none() && alias.value.eq_ignore_ascii_case("isnull"))
+    };
+    if select.projection.iter().any(is_test) {
+        return Err(unsupported(
+            "ISNULL, rather than IS NULL or the name \"isnull\",",
+        ));
+    }
+    let mut joins = select.from.iter().flat_map(|it| &it.joins);
+    let is_outer = joins.any(|it| {
+        matches!(
+            it.join_operator,
+            Left(_) | LeftOuter(_) | Right(_) | RightOuter(_) | FullOuter(_)
+        )
+    });
+    let find_count = |expr: &Expr| match expr {
+        Expr::Function(call)
+            if let FunctionArguments::List(list) = &call.args
+                && let [FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_))] =
+                    list.args[..] =>
+        {
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    };
+    if is_outer && visit_expressions(select, find_count).is_break() {
+        return Err(unsupported(
+            "with an outer join, an aggregate of table.*, rather than of a column of that table,",
+        ));
     }
     Ok(())
 }

@@ -15,7 +15,9 @@ use super::aggregates::{OF_ONE, OF_TWO};
 use super::arrays::QUANTIFIED;
 use super::cast::Target;
 use super::functions::check_name;
-use super::names::{can_repeat, check_single_use, resolve_order, resolve_select};
+use super::names::{
+    can_repeat, check_case_of_tables, check_single_use, resolve_order, resolve_select,
+};
 use super::planner::{CAST, LIKE_OTHERS, UNIFY};
 use super::series::{self, SERIES};
 use super::type_rules::Class;
@@ -56,7 +58,7 @@ impl VisitorMut for Translator {
     type Break = Error;
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {
-        flow(check_single_use(query))
+        flow(check_single_use(query).and_then(|()| check_case_of_tables(query)))
     }
 
     fn post_visit_query(&mut self, query: &mut Query) -> ControlFlow<Error> {

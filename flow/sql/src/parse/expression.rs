@@ -37,6 +37,7 @@ const OPERATORS: &[(u8, &[&str])] = &[
 /// What queries have beside those, or at another level. `>>` is two tokens.
 #[rustfmt::skip]
 const LENIENT_OPERATORS: &[(u8, &[&str])] = &[
+    (IS, &["ISNULL", "NOTNULL"]),
     (PREDICATE, &["ILIKE", "NOT ILIKE"]),
     (7, &["||", "->", "->>", "# > >", "# >", "@>", "<@", "&&", "&", "|", "<<", "> >"]),
     (7, &["~", "~*", "!~", "!~*", "~~", "~~*", "!~~", "!~~*"]),
@@ -119,6 +120,8 @@ impl Parser {
                     None => call("LIKE", operands.map(|it| call("LOWER", vec![it])).into()),
                 }
             }
+            "ISNULL" => call("IS NULL", vec![left]),
+            "NOTNULL" => call("NOT", vec![call("IS NULL", vec![left])]),
             "[" => self.subscript(left)?,
             "IS" => match self.expect_any(&[
                 "NULL",

@@ -182,6 +182,7 @@ limit = parser.clause("LIMIT", Self::integer)?.or((offset > 0).then_some(u32::MA
 
     fn joins(&mut self) -> Result<Vec<Joined>> {
         let (mut items, mut kind, mut is_natural) = (Vec::new(), JoinKind::Inner, false);
+        let mut follows_comma = false;
         loop {
             let (position, table) = (self.position(), self.table_ref()?);
             let table = self.recognized(table)?;
@@ -207,11 +208,12 @@ limit = parser.clause("LIMIT", Self::integer)?.or((offset > 0).then_some(u32::MA
                 on,
                 using: using.unwrap_or_default(),
                 is_natural,
+                follows_comma,
                 ttl_ms: None,
                 retry: None,
                 position,
             });
-            is_natural = self.eat("NATURAL");
+            (follows_comma, is_natural) = (self.is(","), self.eat("NATURAL"));
             kind = match self.eat_any(&[
                 ",",
                 "JOIN",

@@ -76,7 +76,17 @@ impl Planner<'_> {
                 expr.into()
             });
         }
-        let order = self.bind_all(scope, call.order.iter().map(|it| &it.term))?;
+        let keys = self.bind_all(scope, call.order.iter().map(|it| &it.term))?;
+        let directions = call.order.iter().map(|it| (it.descending, it.nulls_first));
+        let mut order = Vec::from_iter(keys.into_iter().zip(directions));
+        if order.is_empty() && call.over.is_none() && !call.distinct {
+            let directions = scope.order.iter().map(|it| (it.descending, it.nulls_first));
+            order.extend(
+                self.inherited_keys(scope, input)
+                    .into_iter()
+                    .zip(directions),
+            );
+        }
 
         let mut parts = Parts::default();
         let keeps_arrival = call.over.is_some() || (order.is_empty() && !self.node(input).updates);
@@ -188,11 +198,12 @@ impl Planner<'_> {
     }
 
     /// Returns an aggregate that the dialect computes from the rows that `collect` has gathered.
+    /// Each key of `order` comes with whether it descends, and whether NULL is first.
     fn collected(
         &self,
         call: &Call,
         mut args: Vec<Operand>,
-        mut order: Vec<Expr>,
+        mut order: Vec<(Expr, (bool, bool))>,
         collect: impl FnOnce(Expr) -> Expr,
     ) -> Result<Expr, String> {
         let mut template = format!(
@@ -203,7 +214,7 @@ impl Planner<'_> {
         if let (true, [key]) = (call.is_within_group, &call.order[..]) {
             let direction = if key.descending { "DESC" } else { "ASC" };
             template += &format!(" WITHIN GROUP (ORDER BY {{{}}} {direction})", args.len());
-            args.extend(order.pop().map(Operand::from));
+            args.extend(order.pop().map(|it| Operand::from(it.0)));
         }
         let mut columns = Vec::new();
         let sql = write(&template, &args, false, &mut columns);
@@ -222,11 +233,7 @@ impl Planner<'_> {
         } else {
             Vec::new()
         };
-        let mut directions = Vec::from_iter(
-            call.order[..order.len()]
-                .iter()
-                .map(|it| (it.descending, it.nulls_first)),
-        );
+        let (mut order, mut directions): (Vec<_>, Vec<_>) = order.into_iter().unzip();
         // PostgreSQL finds the distinct values by sorting them.
         if let ([], [value]) = (&order[..], &distinct[..])
             && self.sort_key(value.clone()).is_ok()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use flow_expr::{Expr, ExprKind, source_types};
 use flow_model::{DataType, SourceType};
-use flow_plan::Position;
+use flow_plan::{Position, SortKey};
 
 use super::flink_functions::Usage;
 use super::graph::Named;
@@ -51,6 +51,8 @@ pub(super) struct Scope {
     pub(super) total: Option<usize>,
     /// Whether the next function that returns rows may multiply those of `node`.
     pub(super) may_multiply: bool,
+    /// The [order](super::inherited_order) that the rows have from their only table.
+    pub(super) order: Vec<SortKey>,
 }
 
 pub(super) fn bindings(table: Option<&Name>, items: Vec<Named>) -> Vec<Binding> {

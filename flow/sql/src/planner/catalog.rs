@@ -4,6 +4,7 @@ use flow_model::{Field, Options};
 use flow_plan::{Column, Table};
 
 use super::Planner;
+use super::inherited_order::Sorted;
 use super::result_table::Star;
 use super::views::View;
 use crate::ast::{ColumnDefinition, Declared, Like, Name, Object, TableDefinition};
@@ -73,13 +74,15 @@ impl Planner<'_> {
         Ok(Outcome::Columns(fields, key))
     }
 
+    /// Returns the `WITH` query that a name means.
+    pub(super) fn local(&self, name: &Name) -> Option<&(String, usize, Option<Sorted>)> {
+        let mut locals = self.with.iter();
+        locals.rfind(|it| it.0 == name.text && name.qualifiers.is_empty())
+    }
+
     pub(super) fn lookup(&self, name: &Name) -> Result<Entry> {
         let path = self.namespaces.path(name);
-        let local = self
-            .with
-            .iter()
-            .rfind(|(other, _)| *other == name.text && name.qualifiers.is_empty())
-            .map(|(_, node)| Entry::Rows(*node));
+        let local = self.local(name).map(|it| Entry::Rows(it.1));
         local
             .or_else(|| self.catalog.get(&path).cloned())
             .ok_or_else(|| format!("table or view `{path}` does not exist"))

@@ -235,7 +235,15 @@ impl Planner<'_> {
         let mut lenient = parser.lenient();
         let parsed = lenient.statement();
         let tables = lenient.tables.iter();
-        let rules = Vec::from_iter(tables.map(|(name, _)| self.rules_of(name)));
+        let mut rules = Vec::from_iter(tables.map(|(name, _)| self.rules_of(name)));
+        // Flink has no materialized views, so one that reads no table means what its query does.
+        if rules.is_empty()
+            && parser.is("CREATE")
+            && parser.names_materialized_view()
+            && self.cluster.catalog.iter().any(|it| it.has_exact_rules())
+        {
+            rules.push(Rules::Query);
+        }
         self.cluster.is_read = rules.iter().any(|it| *it != Rules::Flink);
         self.cluster.has_exact_rules =
             self.cluster.is_read && self.cluster.catalog.iter().any(|it| it.has_exact_rules());

@@ -7,7 +7,7 @@ use flow_expr::clock::Course;
 use flow_expr::dialect::Compiled;
 use flow_expr::{Expr, source_types};
 use flow_model::dialect::{FunctionKind, LOST_SCALE};
-use flow_model::{DataType, SourceType, Zone};
+use flow_model::{DataType, SourceType, Zone, decimal};
 
 use super::bind::Scope;
 use super::flink_functions::Usage;
@@ -63,6 +63,26 @@ fn temporal_name(data_type: &DataType) -> Option<&'static str> {
         (_, Some(SourceType::Interval)) => Some("interval"),
         _ => None,
     }
+}
+
+/// Returns a literal with an exponent as the `numeric` that it is in a query, if a column can hold it.
+fn exact_literal(expr: &Expr) -> Option<Expr> {
+    let value = expr
+        .as_literal()
+        .filter(|_| expr.data_type == DataType::Double)?;
+    let text = value.as_double().to_string();
+    let digits = text.trim_start_matches('-');
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    if whole.len() > 19 || fraction.len() > 17 {
+        return None;
+    }
+    let scale = u8::try_from(fraction.len()).ok()?;
+    let precision = u8::try_from(whole.len()).ok()? + scale;
+    let exact = decimal::parse(&text, (precision, scale))??;
+    Some(Expr::literal(
+        exact.into(),
+        DataType::Decimal(precision, scale),
+    ))
 }
 
 /// Returns a source type that the dialect takes for text.
@@ -180,7 +200,10 @@ impl Planner<'_> {
             _ => !self.plan.settings.has_legacy_casts,
         };
         let Some((name, args, template)) = spelling::operation(term).filter(|_| is_plain) else {
-            let expr = self.resolve_without_dialect(scope, term)?;
+            let mut expr = self.resolve_without_dialect(scope, term)?;
+            if matches!(term.kind, TermKind::Literal(_)) {
+                expr = exact_literal(&expr).unwrap_or(expr);
+            }
             // The default of these functions becomes a result.
             if ["LAG", "LEAD"].contains(&term.function()) && term.args.len() == 3 {
                 self.cluster.mixed_scales.terms.push(term.position);

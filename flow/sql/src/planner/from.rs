@@ -43,10 +43,35 @@ fn common_names(left: &Scope, right: &Scope, item: &Joined) -> Vec<Name> {
         .collect()
 }
 
+/// A comma binds less tightly than `JOIN`. This puts the joins behind one in parentheses where that
+/// changes their result.
+fn with_commas_last(items: &[Joined]) -> Vec<Joined> {
+    let sees_left = |it: &Joined| it.kind.keeps(1) || it.is_natural || !it.using.is_empty();
+    let groups = items.chunk_by(|_, next| !next.follows_comma);
+    Vec::from_iter(groups.flat_map(|group| {
+        if !group[0].follows_comma || !group.iter().any(sees_left) {
+            return group.to_vec();
+        }
+        let mut inner = group.to_vec();
+        inner[0].follows_comma = false;
+        vec![Joined {
+            table: TableRef::Joins(inner),
+            as_of: None,
+            alias: None,
+            columns: Vec::new(),
+            ..group[0].clone()
+        }]
+    }))
+}
+
 impl Planner<'_> {
     pub(super) fn joined(&mut self, items: &[Joined]) -> Result<Scope> {
         // The scope has no rows meanwhile, so that ON adds no columns.
         let (mut scope, mut rows) = (Scope::default(), None);
+        let items = &match self.cluster.is_exact() {
+            true => with_commas_last(items),
+            false => items.to_vec(),
+        };
         for (index, item) in items.iter().enumerate() {
             let ttl_ms = [items[0].ttl_ms.filter(|_| index == 1), item.ttl_ms];
             let node = match item
@@ -75,6 +100,9 @@ error
                 }
             };
             rows = Some(self.within_limits(node, item.position)?);
+        }
+        if items.len() > 1 {
+            scope.order.clear();
         }
         scope.node = Some(rows.unwrap_or_else(|| self.single_row(Vec::new())));
         Ok(scope)
@@ -131,6 +159,12 @@ error
             (TableRef::Joins(items), _) => {
                 let inner = self.joined(items)?;
                 (inner.rows(item.position)?, inner.bindings)
+            }
+            (table @ (TableRef::Named(..) | TableRef::Query(_)), None) => {
+                let node = self.table(table, item.as_of.is_some())?;
+                let own = self.sorted_scope(node);
+                scope.order.clone_from(&own.order);
+                (own.rows(item.position)?, own.bindings)
             }
             (table, _) => {
                 let node = self.table(table, item.as_of.is_some())?;

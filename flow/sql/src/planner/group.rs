@@ -7,7 +7,7 @@ use flow_plan::{AGGREGATES, Aggregate, Clock, Keyed, Operator, Position, Reducer
 use super::Planner;
 use super::bind::{OUTER, Scope, UNGROUPED};
 use super::graph::{Named, forget_time, plain};
-use super::grouping_sets::grouping;
+use super::grouping_sets::{grouping, number};
 use super::rewrite::{all_of, as_column, null, parts, renumber, truth};
 use super::subquery::correlation_keys;
 use crate::ast::{Call, Order, Select, Term, TermKind, Window};
@@ -167,7 +167,7 @@ impl Planner<'_> {
         }
         let common = (0..items.len()).collect();
         let sets = self.sets(scope, &written, input, &mut items)?;
-        let sets: super::grouping_sets::Sets = sets.iter().map(|set| set | &common).collect();
+        let sets = self.arranged(sets.iter().map(|set| set | &common).collect());
         let keys = items.clone();
         if sets.len() > 1 {
             // Arguments must not share the columns of keys, which some sets leave out.
@@ -217,11 +217,19 @@ impl Planner<'_> {
             });
         }
         let input = if sets.len() > 1 {
-            self.copy_into_sets(input, &sets, &keys, &items[key_count..], &written)?
+            let copies = self.copy_into_sets(input, &sets, &keys, &items[key_count..], &written)?;
+            let totals = sets.iter().take_while(|it| it.is_empty()).count();
+            if totals > 0 && self.cluster.is_exact() && self.has_row_without_input(&calls) {
+                let known = Vec::from_iter((0..totals).map(|set| Some((keys.len(), number(set)))));
+                self.with_ignored_rows(copies, self.identity(copies), &mut calls, &known)
+                    .at(position)?
+            } else {
+                copies
+            }
         } else if keys.is_empty()
             && (self.plan.settings.batch || self.has_row_without_input(&calls))
         {
-            self.with_ignored_row(input, items, &mut calls)
+            self.with_ignored_rows(input, items, &mut calls, &[None])
                 .at(position)?
         } else {
             self.project(input, items)
@@ -271,6 +279,7 @@ impl Planner<'_> {
             .iter()
             .map(|condition| scope.grouped(&ungrouped(condition), position))
             .collect::<Result<_>>()?;
+        scope.order.clear();
         (scope.node, scope.total) = (Some(node), is_total.then_some(node));
         Ok(())
     }
@@ -305,26 +314,33 @@ impl Planner<'_> {
         Ok(self.add(early))
     }
 
-    /// A batch aggregate without keys has a result even without input, so it gets a row that every
-    /// call filters out.
-    fn with_ignored_row(
+    /// An aggregate without keys has a result even without input, so it gets a row that every call
+    /// filters out. There is one for each of `known`, which may give a column a value other than NULL.
+    fn with_ignored_rows(
         &mut self,
         input: usize,
         mut items: Vec<Named>,
         calls: &mut [Aggregate],
+        known: &[Option<(usize, Expr)>],
     ) -> Result<usize, String> {
         let is_real = self.place(input, &mut items, truth(true));
         calls
             .iter_mut()
             .for_each(|call| _ = call.filter.get_or_insert(is_real));
-        let (single, nulls) = (
-            self.single_row(Vec::new()),
+        let single = self.single_row(Vec::new());
+        let nulls = Vec::from_iter(
             items
                 .iter()
-                .map(|(name, expr)| (name.clone(), null(&expr.data_type)))
-                .collect(),
+                .map(|(name, expr)| (name.clone(), null(&expr.data_type))),
         );
-        let inputs = [self.project(input, items), self.project(single, nulls)];
+        let mut inputs = vec![self.project(input, items)];
+        for known in known {
+            let mut row = nulls.clone();
+            if let Some((column, value)) = known {
+                row[*column].1 = value.clone();
+            }
+            inputs.push(self.project(single, row));
+        }
         self.union(&inputs)
     }
 

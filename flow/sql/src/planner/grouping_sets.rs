@@ -16,9 +16,9 @@ use crate::{At, Result, fail};
 const SETS_MAX: usize = 4_096;
 
 /// Each set has the indexes of its keys.
-pub(super) type Sets = BTreeSet<BTreeSet<usize>>;
+pub(super) type Sets = Vec<BTreeSet<usize>>;
 
-fn number(value: usize) -> Expr {
+pub(super) fn number(value: usize) -> Expr {
     Expr::literal((value as i64).into(), DataType::BigInt)
 }
 
@@ -45,6 +45,16 @@ pub(super) fn grouping(sets: &Sets, set: &Expr, arguments: &[usize]) -> Result<E
 }
 
 impl Planner<'_> {
+    /// Sorts the sets, so the empty ones come first. PostgreSQL repeats the groups of a repeated set, and
+    /// Flink does not.
+    pub(super) fn arranged(&self, mut sets: Sets) -> Sets {
+        sets.sort();
+        if !self.cluster.is_exact() {
+            sets.dedup();
+        }
+        sets
+    }
+
     /// The sets that an item of `GROUP BY` stands for. Adds its expressions to `keys`, a projection
     /// of `input`.
     pub(super) fn sets(
@@ -70,11 +80,12 @@ impl Planner<'_> {
                 "ROW" => all = product(&all, &part),
                 "CUBE" => all.extend(product(&all, &part)),
                 "ROLLUP" => {
-                    prefix = product(&prefix, &part);
+                    prefix = self.arranged(product(&prefix, &part));
                     all.extend(prefix.clone());
                 }
                 _ => all.extend(part),
             }
+            all = self.arranged(all);
             if all.len() > SETS_MAX {
                 return fail(
                     term.position,

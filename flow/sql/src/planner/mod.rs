@@ -17,6 +17,7 @@ mod graph;
 mod group;
 mod grouping_sets;
 mod iceberg;
+mod inherited_order;
 mod insert;
 mod join;
 mod join_order;
@@ -89,7 +90,9 @@ pub(crate) struct Planner<'a> {
     /// The declared types of the columns of each source.
     source_types: Vec<Vec<crate::ast::Declared>>,
     /// The `WITH` clauses in scope, innermost last.
-    with: Vec<(String, usize)>,
+    with: Vec<(String, usize, Option<inherited_order::Sorted>)>,
+    /// The order of the query or the table that was planned last.
+    sorted: Option<inherited_order::Sorted>,
     /// What each join was made of, so that `WHERE` can make it anew.
     joins: BTreeMap<usize, join::Request>,
     /// Where each window function is written.
@@ -121,6 +124,7 @@ impl<'a> Planner<'a> {
             has_dropped: false,
             source_types: Vec::new(),
             with: Vec::new(),
+            sorted: None,
             namespaces: Default::default(),
             joins: BTreeMap::new(),
             window_positions: Vec::new(),

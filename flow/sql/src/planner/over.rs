@@ -121,12 +121,19 @@ impl Planner<'_> {
         }
         let input = scope.rows(term.position)?;
         scope.node = None;
-        let exprs = self.bind_all(
+        let mut exprs = self.bind_all(
             scope,
             partition
                 .iter()
                 .chain(order.iter().map(|order| &order.term)),
         )?;
+        // Without an order all rows are peers, so only what counts single rows sees theirs.
+        let inherits = order.is_empty()
+            && (["ROW_NUMBER", "LAG", "LEAD"].contains(&term.function())
+                || (!ignores_frame && matches!(frame, Some(Frame::Rows(_)))));
+        if inherits {
+            exprs.extend(self.inherited_keys(scope, input));
+        }
         let exprs = exprs
             .into_iter()
             .enumerate()
@@ -137,7 +144,17 @@ impl Planner<'_> {
             .into_iter()
             .map(|expr| self.place(input, &mut items, expr))
             .collect();
-        let order = sort_keys(&order, &keys.split_off(partition.len()));
+        let columns = keys.split_off(partition.len());
+        let order = match inherits {
+            true => Vec::from_iter(
+                scope
+                    .order
+                    .iter()
+                    .zip(columns)
+                    .map(|(key, column)| SortKey { column, ..*key }),
+            ),
+            false => sort_keys(&order, &columns),
+        };
         for key in &order {
             self.check_order_of(&items[key.column].1.data_type)
                 .at(term.position)?;

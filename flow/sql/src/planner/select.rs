@@ -8,6 +8,7 @@ use super::Planner;
 use super::bind::{Binding, Scope, UNGROUPED, bindings};
 use super::cluster::Rules;
 use super::graph::{Named, leaf};
+use super::inherited_order::Sorted;
 use super::over::sort_keys;
 use super::result_table::Star;
 use super::rewrite::{renumber, truth, unify};
@@ -62,7 +63,13 @@ fn has_window(term: &Term) -> bool {
 
 impl Planner<'_> {
     pub(super) fn query(&mut self, query: &Query) -> Result<usize> {
-        let Subquery { node, width, .. } = self.subquery(query, None)?;
+        let Subquery {
+            node,
+            width,
+            order: keys,
+            ..
+        } = self.subquery(query, None)?;
+        self.sorted = (!keys.is_empty()).then_some(Sorted { node, width, keys });
         Ok(self.truncate(node, width))
     }
 
@@ -83,7 +90,8 @@ impl Planner<'_> {
             let node = self
                 .query(inner)
                 .and_then(|node| self.rename(node, columns))?;
-            self.with.push((name.text.clone(), node));
+            self.with
+                .push((name.text.clone(), node, self.sorted.take()));
         }
         let (mut scope, mut items) = match &query.body {
             Body::Select(select) if !select.distinct => {
@@ -109,6 +117,13 @@ impl Planner<'_> {
         self.with.truncate(views);
         let rows = scope.rows(query.position)?;
         let mut distinct_keys = columns.split_off(query.order.len());
+        let mut order = sort_keys(&query.order, &columns);
+        if order.is_empty() {
+            order.clone_from(&scope.order);
+            for key in &mut order {
+                key.column = self.place(rows, &mut items, self.column(rows, key.column));
+            }
+        }
         for column in &mut distinct_keys {
             let key = self
                 .key(items[*column].1.clone(), false)
@@ -117,7 +132,7 @@ impl Planner<'_> {
         }
         let is_ranked = query.limit.is_some() || !distinct_on.is_empty();
         if is_ranked || self.plan.settings.batch || self.cluster.is_finite {
-            for column in &mut columns {
+            for SortKey { column, .. } in &mut order {
                 let key = self
                     .key(items[*column].1.clone(), true)
                     .at(query.position)?;
@@ -127,11 +142,8 @@ impl Planner<'_> {
             }
         }
         let correlation = self.expose(&scope, rows, &mut items);
-        let (mut node, order) = (self.project(rows, items), sort_keys(&query.order, &columns));
-        for column in columns
-            .iter()
-            .filter(|_| is_ranked && query.limit != Some(0))
-        {
+        let mut node = self.project(rows, items);
+        for SortKey { column, .. } in order.iter().filter(|_| is_ranked && query.limit != Some(0)) {
             self.check_order_of(&self.column(node, *column).data_type)
                 .at(query.position)?;
         }
@@ -157,7 +169,7 @@ impl Planner<'_> {
         }
         match order.first().filter(|_| correlation.is_empty()) {
             Some(_) if self.plan.settings.batch || self.cluster.is_finite => {
-                node = self.sort(node, Vec::new(), None, order)
+                node = self.sort(node, Vec::new(), None, order.clone())
             }
             // The rows of a table have no order.
             Some(_) if self.cluster.rules == Rules::Query => {}
@@ -170,7 +182,7 @@ impl Planner<'_> {
                     .ok_or(UNBOUNDED_SORT)
                     .at(query.order[0].term.position)?;
                 if time.clock != Clock::Processing {
-                    node = self.sort(node, Vec::new(), Some(time), order);
+                    node = self.sort(node, Vec::new(), Some(time), order.clone());
                 }
             }
             _ => {}
@@ -180,6 +192,7 @@ impl Planner<'_> {
             width,
             correlation,
             empty_result,
+            order,
         })
     }
 
@@ -255,7 +268,10 @@ impl Planner<'_> {
                 ];
                 self.compare(operator, inputs, *all).at(position)?
             }
-            Body::Nested(query) => self.query(query)?,
+            Body::Nested(query) => {
+                let node = self.query(query)?;
+                return Ok((self.sorted_scope(node), self.identity(node)));
+            }
             Body::Values(rows) => {
                 let rows: Vec<_> = rows
                     .iter()

@@ -5,6 +5,8 @@ use flow_model::{DataType, Value};
 
 use crate::ast::{OTHER_CAST, Term, TermKind, VERBATIM};
 
+const DIGESTS: [&str; 4] = ["SHA224", "SHA256", "SHA384", "SHA512"];
+
 /// Replaces the placeholders of a template.
 pub(super) fn fill(template: &str, args: &[String]) -> String {
     let mut parts = template.split('{');
@@ -28,6 +30,7 @@ pub(super) fn literal(expr: &Expr) -> Option<String> {
     match (expr.as_literal()?, &expr.data_type) {
         (_, DataType::Null) => Some("NULL".to_owned()),
         (Value::String(_), _) => Some(expr.to_string()),
+        (_, DataType::Decimal(_, 0)) => Some(format!("CAST({expr} AS numeric)")),
         (_, number) => number.digits().map(|_| format!("({expr})")),
     }
 }
@@ -47,6 +50,10 @@ pub(super) fn operation(term: &Term) -> Option<(&str, &[Term], String)> {
         (TermKind::Cast(..), _, 2) | (_, OTHER_CAST, 2) => cast("CAST"),
         (TermKind::Literal(_), _, 1) | (_, VERBATIM, _) => {
             Some((VERBATIM, &[], format!("({})", term.text_at(0))))
+        }
+        // These digests are Flink's, which are hexadecimal text.
+        (_, "ENCODE", 2) if DIGESTS.contains(&args[0].function()) => {
+            Some((name, args, "encode(decode({0}, 'hex'), {1})".to_owned()))
         }
         (TermKind::Call(_), ..) => Some((name, args, template(name, args.len(), term.text_at(0)))),
         _ => None,

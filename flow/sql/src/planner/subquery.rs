@@ -3,7 +3,7 @@
 
 use flow_expr::Expr;
 use flow_model::DataType;
-use flow_plan::{Aggregate, JoinKind, Position, Reducer};
+use flow_plan::{Aggregate, JoinKind, Position, Reducer, SortKey};
 
 use super::Planner;
 use super::bind::{OUTER, Scope, UNGROUPED};
@@ -24,6 +24,7 @@ pub(super) struct Subquery {
     /// If it is correlated and aggregates without `GROUP BY`, its result for a row without
     /// partners.
     pub(super) empty_result: Option<Vec<Expr>>,
+    pub(super) order: Vec<SortKey>,
 }
 
 fn is_outer(column: usize) -> bool {
@@ -456,6 +457,7 @@ impl Planner<'_> {
                 .map(|condition| renumber(condition, moved))
                 .collect(),
             width,
+            order: Vec::new(),
             ..subquery
         }
     }

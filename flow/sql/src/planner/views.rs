@@ -3,6 +3,7 @@
 use super::Planner;
 use super::catalog::Entry;
 use super::cluster::Rules;
+use super::inherited_order::Sorted;
 use super::namespace::Namespaces;
 use super::select::UNBOUNDED_SORT;
 use crate::ast::{Name, Query};
@@ -19,6 +20,7 @@ pub(super) struct View {
     pub(super) divides: bool,
     pub(super) follows: bool,
     node: usize,
+    sorted: Option<Sorted>,
     /// [`Planner::redefinitions`] when `node` was planned.
     planned_at: usize,
     /// The mode of the statement for which it was planned.
@@ -49,6 +51,7 @@ impl Planner<'_> {
             divides: self.cluster.divides,
             follows: self.cluster.follows,
             node,
+            sorted: self.sorted.take(),
             planned_at: self.redefinitions,
             planned_for: self.cluster.mode(),
         })))
@@ -59,6 +62,7 @@ impl Planner<'_> {
     pub(super) fn rows_of_view(&mut self, name: &Name, mut view: View) -> Result<usize> {
         let is_suitable = view.rules == Rules::Flink || view.planned_for == self.cluster.mode();
         if view.planned_at == self.redefinitions && is_suitable {
+            self.sorted = view.sorted;
             return Ok(view.node);
         }
 
@@ -78,6 +82,7 @@ impl Planner<'_> {
         match planned {
             Ok(node) => {
                 (view.node, view.planned_at) = (node, self.redefinitions);
+                view.sorted.clone_from(&self.sorted);
                 view.planned_for = self.cluster.mode();
                 self.catalog.insert(path, Entry::View(Box::new(view)));
                 Ok(node)

@@ -27,6 +27,26 @@ WITH stock AS (SELECT 1 AS one) SELECT * FROM priced, stock ORDER BY id
 
 SELECT * FROM worth
 
+CREATE VIEW dearest AS SELECT item FROM stock ORDER BY price DESC, id;
+WITH Stock AS (SELECT * FROM dearest LIMIT 1) SELECT * FROM stock
+
+CREATE MATERIALIZED VIEW top AS WITH Stock AS (SELECT * FROM dearest LIMIT 1) SELECT item, item ISNULL AS unnamed FROM stock;
+SELECT item FROM top WHERE NOT unnamed
+
+CREATE MATERIALIZED VIEW mean AS SELECT avg(n) AS n FROM generate_series(1, 2) n;
+SELECT round(n, 1) FROM mean
+
+DROP MATERIALIZED VIEW mean;
+DROP MATERIALIZED VIEW top;
+DROP VIEW dearest;
+SELECT count(p.shop) FROM stock LEFT JOIN payments p ON shop = item
+
+SELECT count(p.*) FROM stock LEFT JOIN payments p ON shop = item
+-- error: rather than of a column of that table
+
+SELECT n ISNULL FROM stock
+-- error: rather than IS NULL
+
 UPDATE stock SET n = 1 / (id - 5)
 -- error: division by zero
 

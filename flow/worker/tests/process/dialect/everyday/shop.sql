@@ -51,6 +51,18 @@ SELECT name, closes, closes < '9:45' AS a, closes - TIME '00:00' AS b, coalesce(
 SELECT made::time AS t FROM orders UNION SELECT '23:30' UNION SELECT TIME '10:00:05.25';
 SELECT DISTINCT ON (1) upper(who) AS who, id FROM orders ORDER BY 1, 2 DESC;
 SELECT DISTINCT ON (2, quantity) quantity % 2 AS quantity, paid FROM orders;
+SELECT * FROM (SELECT id FROM orders ORDER BY fee, id DESC) o WHERE id <> 2 LIMIT 2;
+WITH busy AS (SELECT who FROM orders GROUP BY who ORDER BY sum(quantity) DESC, who), named AS (SELECT * FROM busy WHERE who <> '') SELECT * FROM named LIMIT 1;
+(SELECT id FROM orders ORDER BY level DESC, id DESC) LIMIT 2;
+SELECT who, string_agg(id::text, ',') AS a, array_agg(quantity) AS b FROM (SELECT * FROM orders ORDER BY id DESC) o GROUP BY who;
+SELECT id, row_number() OVER () AS a, lag(id) OVER () AS b FROM (SELECT id FROM orders ORDER BY fee, id DESC) o;
+SELECT DISTINCT ON (who) who, id FROM (SELECT * FROM orders ORDER BY who, id DESC) o;
+SELECT who, count(*), sum(fee) FILTER (WHERE paid) FROM orders WHERE id IN (1, 4) GROUP BY ROLLUP (who);
+SELECT who, paid, count(*) FROM orders GROUP BY who, ROLLUP (who, paid);
+SELECT a.name, b.city, id FROM people a, people b RIGHT JOIN orders ON b.name = who;
+SELECT a.name, b.city FROM people a, people b JOIN people c USING (name);
+WITH Paid AS (SELECT id FROM orders WHERE paid) SELECT id, id NOTNULL FROM paid;
+SELECT id, round(2.5e0 * id) AS a, CASE WHEN paid THEN id / 1e3 END AS b, weight < 1e-30 AS c, encode(sha256(who::bytea), 'base64') AS d FROM orders;
 -- refused: use round
 SELECT sum(f)::text FROM (SELECT coalesce(fee, 0) FROM orders) o (f) GROUP BY f;
 -- refused: use round
