@@ -63,7 +63,9 @@ fn a_recovery_sees_the_history_of_a_restored_controller_in_its_follower() {
     let outcome = recover_beside_follower_of_restored(1).outcome;
     assert_eq!(outcome.violation, None);
     let refusal = "the metadata of 1 has diverged from {BrokerId(3)}";
-    assert!(outcome.trace.text().contains(refusal));
+    let lines = outcome.trace.text().lines();
+    let steps = Vec::from_iter(lines.filter(|line| line.contains("drill: ")));
+    assert!(steps.iter().any(|it| it.contains(refusal)), "{steps:#?}");
 }
 
 fn trace_of_recovery(histories: Histories) -> String {
