@@ -253,12 +253,12 @@ fn main() {
         }
     }
     produce(&mut nodes, &mut turns, 2 * u64::from(PARTITIONS), |work| {
-        work()
+        work();
     });
 
     let mut elapsed = Duration::ZERO;
     let batches = produce(&mut nodes, &mut turns, wanted, |work| {
-        elapsed += measured(work)
+        elapsed += measured(work);
     });
     let each = elapsed / u32::try_from(batches).unwrap();
     println!("{batches} batches, {each:?} for each");
