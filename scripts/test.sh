@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Runs the tests. Each step installs what it needs.
 #   test.sh             the broker, the simulator and the SQL engine; needs only Rust and a C compiler, and no root
-#   test.sh --changed   the rest of CI: lints, process tests, Apache Kafka, and the suites that the change touches
-#   test.sh --long      the suites and steps that CI may leave out; it resumes until the source changes
+#   test.sh --changed   the rest of CI: lints, process tests, Apache Kafka, and the suites and costly tests that the change touches
+#   test.sh --long      the tests and steps that CI may leave out; it resumes until the source changes
 #   test.sh --full      all of these, the campaigns and the upgrades
 #   test.sh STEP…       the named steps of `cargo xtask check`
 #   test.sh --basic     the tests of both programs that need only packages of Debian and PyPI

@@ -51,19 +51,22 @@ fn the_copy_equals_the_checkout_and_only_changed_files_look_new() {
 }
 
 #[test]
-fn any_failure_fails_the_run_and_only_the_first_checks_stop_it() {
+fn any_failure_fails_the_run_and_only_the_first_checks_and_the_setup_stop_it() {
     let runs = in_checkout(
         r#"
         echo 'printf "[%s] " "$*"; [ "$*" != "$FAILS" ]' >>scripts/test.sh && commit
         for step in nothing 'format tidy' '' --changed; do FAILS=$step .ci/run && echo passed || echo failed; done
         FAILS=clippy .ci/run clippy && echo passed || echo failed
+        echo '[ "$1" != ci ]' >>scripts/setup.sh
+        FAILS=nothing .ci/run && echo passed || echo failed
         "#,
     );
     let all = "[format tidy] [] [--changed]";
     assert_eq!(
         runs,
         format!(
-            "{all} passed\n[format tidy] failed\n{all} failed\n{all} failed\n[clippy] failed\n"
+            "{all} passed\n[format tidy] failed\n{all} failed\n{all} failed\n[clippy] failed\n\
+             [format tidy] [] failed\n"
         )
     );
 }

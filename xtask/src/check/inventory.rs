@@ -9,6 +9,7 @@ use regex::Regex;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use super::costly::CostlyTests;
 use super::source::Source;
 use super::{nextest, suites};
 use crate::cargo::{self, Workspace};
@@ -110,11 +111,12 @@ pub(super) fn list() -> Result<Vec<Test>> {
     Ok(tests)
 }
 
-/// Checks that each test in the source has been listed, and so has a tier, and that the table of
-/// suites names only what exists.
-pub(super) fn check(tests: &[Test], source: &Source) -> Result<()> {
+/// Checks that each test in the source has been listed, and so has a tier, and that the lists of
+/// suites and of costly tests name only what exists.
+pub(super) fn check(tests: &[Test], costly: &CostlyTests, source: &Source) -> Result<()> {
     source.ensure_known()?;
     let mut findings = suites::stale_entries(tests, source);
+    findings.extend(costly.stale_entries(tests));
     let scanner = Scanner::new()?;
     for package in Workspace::read()?.packages {
         let listed: BTreeSet<&str> = tests
@@ -140,11 +142,15 @@ pub(super) fn check(tests: &[Test], source: &Source) -> Result<()> {
 
     let mut counts = BTreeMap::new();
     for test in tests {
-        *counts.entry(test.group).or_insert(0) += 1;
+        *counts
+            .entry((test.group, costly.contains(test)))
+            .or_insert(0) += 1;
     }
-    for (group, count) in counts {
+    for ((group, is_costly), count) in counts {
         let place = match group {
             Group::Quick => "the README's command".to_owned(),
+            Group::Broker if is_costly => "CI or --long: costly, of the broker".to_owned(),
+            Group::Worker if is_costly => "CI or --long: costly, of the worker".to_owned(),
             Group::Broker => "CI: the broker and the tools".to_owned(),
             Group::Worker => "CI: the worker".to_owned(),
             Group::Suite(suite) => format!("CI or --long: the suite {}", suite.name),

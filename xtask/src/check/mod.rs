@@ -4,6 +4,7 @@
 mod campaigns;
 #[cfg(test)]
 mod ci_script_tests;
+mod costly;
 mod inventory;
 mod limits;
 mod lints;
@@ -19,6 +20,7 @@ use std::cell::{OnceCell, RefCell};
 
 use anyhow::{Context, Result, ensure};
 
+use self::costly::CostlyTests;
 use self::inventory::Test;
 use self::log::{Entry, Log};
 use self::source::{Change, Source};
@@ -33,7 +35,7 @@ const SLOWEST_SHOWN: usize = 20;
 enum Mode {
     /// The run leaves out nothing of its steps.
     Whole,
-    /// The run leaves out the suites that the change does not touch.
+    /// The run leaves out the suites and the costly tests that the change does not touch.
     Changed,
     /// The run leaves out what has passed on the same source.
     Resumed,
@@ -45,6 +47,7 @@ struct Run {
     mode: Mode,
     source: Source,
     change: Change,
+    costly: CostlyTests,
     log: Log,
     tests: OnceCell<Vec<Test>>,
     left_out: RefCell<Vec<String>>,
@@ -76,16 +79,16 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     let run = Run {
         mode,
         change: source.change()?,
+        costly: CostlyTests::read()?,
         log: Log::open(source.digest())?,
         source,
         tests: OnceCell::new(),
         left_out: RefCell::default(),
     };
-    if mode == Mode::Changed
-        && !lints::features_changed(&run.change)
-        && !run.log.is_failing("features")
-    {
-        steps.retain(|step| step.name != "features");
+    for (name, selects) in steps::SELECTED {
+        if mode == Mode::Changed && !selects(&run.change) && !run.log.is_failing(name) {
+            steps.retain(|step| step.name != name);
+        }
     }
 
     let mut outcomes: Vec<Entry> = Vec::new();

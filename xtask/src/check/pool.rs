@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 
+use super::costly::{self, CostlyTests};
 use super::inventory::{Group, Test};
 use super::source::Change;
 use super::{Mode, Run, nextest};
@@ -11,13 +12,9 @@ use super::{Mode, Run, nextest};
 /// CI runs one in this many of the tests that the change does not select.
 const ROTATION: u64 = 10;
 
-/// Runs the tests of these groups, except those that the run's mode leaves out.
-pub(super) fn run(run: &Run, is_wanted: fn(Group) -> bool) -> Result<()> {
-    let mut tests: Vec<&Test> = run
-        .tests()?
-        .iter()
-        .filter(|it| is_wanted(it.group))
-        .collect();
+/// Runs the wanted tests, except those that the run's mode leaves out.
+pub(super) fn run(run: &Run, is_wanted: impl Fn(&Test) -> bool) -> Result<()> {
+    let mut tests: Vec<&Test> = run.tests()?.iter().filter(|it| is_wanted(it)).collect();
     ensure!(!tests.is_empty(), "the step has no test");
     // Steps overlap, as `pool` and `suites` do in `--full`.
     let ran = BTreeSet::from_iter(run.log.tests_of_this_run()?.into_iter().map(|it| it.name));
@@ -28,13 +25,14 @@ pub(super) fn run(run: &Run, is_wanted: fn(Group) -> bool) -> Result<()> {
         Mode::Whole => {}
         Mode::Changed => {
             let reason = match run.change {
-                Some(_) => "the change does not touch it",
+                Some(_) => "the change does not touch them",
                 None => "no source has passed on this machine, so the change is unknown",
             };
             // A test that has failed must not drop out of the rotating share before it is fixed.
             let failing = Vec::from_iter(tests.extract_if(.., |it| run.log.is_failing(&it.id())));
-            for (suite, count) in keep_selected(&mut tests, &run.change, run.source.digest()) {
-                run.leave_out(format!("{count} tests of the suite {suite}: {reason}"));
+            let digest = run.source.digest();
+            for (kind, count) in keep_selected(&mut tests, &run.costly, &run.change, digest) {
+                run.leave_out(format!("{count} {kind}: {reason}"));
             }
             tests.extend(failing);
         }
@@ -56,25 +54,34 @@ pub(super) fn run(run: &Run, is_wanted: fn(Group) -> bool) -> Result<()> {
     Ok(())
 }
 
-/// Keeps what CI runs, and returns how many tests of each suite it has removed. The rotating share
+/// Keeps what CI runs, and returns how many tests of each kind it has removed. The rotating share
 /// follows from the source's digest, so a second run cannot pass by choosing other tests.
 fn keep_selected(
     tests: &mut Vec<&Test>,
+    costly: &CostlyTests,
     change: &Change,
     digest: u64,
-) -> BTreeMap<&'static str, usize> {
+) -> BTreeMap<String, usize> {
     let mut removed = BTreeMap::new();
     let mut turn = digest % ROTATION;
     tests.retain(|test| {
-        let Group::Suite(suite) = test.group else {
-            return true;
+        let (is_selected, kind) = match test.group {
+            Group::Suite(suite) => (
+                suite.always_runs(&test.name) || suite.selected_by(change).is_some(),
+                format!("tests of the suite {}", suite.name),
+            ),
+            group if costly.contains(test) => (
+                costly::is_selected(group, change),
+                format!("costly tests of {}", test.program),
+            ),
+            Group::Quick | Group::Broker | Group::Worker | Group::Exhaustive | Group::Full(_) => {
+                return true;
+            }
         };
         turn += 1;
-        let is_kept = turn.is_multiple_of(ROTATION)
-            || suite.always_runs(&test.name)
-            || suite.selected_by(change).is_some();
+        let is_kept = is_selected || turn.is_multiple_of(ROTATION);
         if !is_kept {
-            *removed.entry(suite.name).or_default() += 1;
+            *removed.entry(kind).or_default() += 1;
         }
         is_kept
     });
@@ -91,7 +98,9 @@ mod tests {
         let always = ["recovery::a", "connectors::kafka::a"].map(str::to_owned);
         let names = always
             .into_iter()
-            .chain((0..30).map(|it| format!("iceberg::t{it}")));
+            .chain((0..17).map(|it| format!("iceberg::t{it}")))
+            .chain((0..13).map(|it| format!("slow::t{it}")));
+        let costly = CostlyTests::parse("flow-worker::process slow::");
         let all: Vec<Test> = names
             .map(|name| Test {
                 program: suites::PROGRAM.to_owned(),
@@ -109,7 +118,7 @@ mod tests {
             let mut runs: BTreeMap<&str, u64> = BTreeMap::new();
             for digest in 0..ROTATION {
                 let mut tests = all.iter().collect();
-                let removed = keep_selected(&mut tests, &change, digest);
+                let removed = keep_selected(&mut tests, &costly, &change, digest);
                 assert_eq!(removed.values().sum::<usize>() + tests.len(), all.len());
                 for test in tests {
                     *runs.entry(&test.name).or_default() += 1;

@@ -3,7 +3,8 @@
 use anyhow::{Result, bail};
 
 use super::inventory::{self, Group};
-use super::{Mode, Run, campaigns, limits, lints, nextest, pool, real_clients};
+use super::source::Change;
+use super::{Mode, Run, campaigns, costly, limits, lints, nextest, pool, real_clients};
 use crate::{bug_bank, cargo, docs, import, schema, tidy};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,27 +65,26 @@ pub(super) const STEPS: &[Step] = {
         step(Readme, "quick", "", |run| nextest::run_quick(&run.log)),
 
         step(Ci, "clippy", "", |_| lints::clippy()),
-        step(Ci, "tiers", "nextest", |run| inventory::check(run.tests()?, &run.source)),
+        step(Ci, "tiers", "nextest", |run| inventory::check(run.tests()?, &run.costly, &run.source)),
         step(Ci, "limits", "", |_| limits::check()),
         step(Ci, "codegen", "", |_| schema::run_codegen(true)),
         step(Ci, "documents", "", |_| docs::run(true)),
         step(Ci, "console", "", |_| cargo::run(&mut cargo::script("scripts/console.sh check"))),
         step(Ci, "python", "", |_| cargo::run(&mut cargo::script("scripts/flow.sh lint"))),
         step(Ci, "workflows", "actionlint", |_| lints::workflows()),
-        step(Ci, "pool", "ci", |run| pool::run(run, |it| matches!(it, Group::Broker | Group::Worker | Group::Suite(_)))),
+        step(Ci, "pool", "ci", |run| pool::run(run, |it| matches!(it.group, Group::Broker | Group::Worker | Group::Suite(_)))),
         step(Ci, "answers", CLIENTS, |_| real_clients::differential_tests()),
-        step(Ci, "import", CLIENTS, |_| import::check(&cargo::binary("thalweg")?)),
-        step(Ci, "clients", CLIENTS, |_| real_clients::clients()),
 
-        step(Long, "suites", "ci", |run| pool::run(run, |it| matches!(it, Group::Suite(_) | Group::Exhaustive))),
-        // CI also runs this step, if the change touches features.
+        step(Long, "suites", "ci", |run| pool::run(run, |it| matches!(it.group, Group::Suite(_) | Group::Exhaustive) || run.costly.contains(it))),
+        step(Long, "import", CLIENTS, |_| import::check(&cargo::binary("thalweg")?)),
+        step(Long, "clients", CLIENTS, |_| real_clients::clients()),
         step(Long, "features", "", |_| lints::without_default_features()),
         step(Long, "bank", "", |_| bug_bank::run_sample()),
         step(Long, "seeds", "", |run| campaigns::fresh_seeds(run.source.digest())),
 
-        step(Part, "process", "test kerberos nextest", |run| pool::run(run, |it| it == Group::Broker)),
-        step(Part, "flow-tests", "test nextest", |run| pool::run(run, |it| it == Group::Worker || matches!(it, Group::Suite(suite) if suite.is_basic))),
-        step(Part, "flow-peers", "ci", |run| pool::run(run, |it| matches!(it, Group::Suite(suite) if !suite.is_basic))),
+        step(Part, "process", "test kerberos nextest", |run| pool::run(run, |it| it.group == Group::Broker)),
+        step(Part, "flow-tests", "test nextest", |run| pool::run(run, |it| it.group == Group::Worker || matches!(it.group, Group::Suite(suite) if suite.is_basic))),
+        step(Part, "flow-peers", "ci", |run| pool::run(run, |it| matches!(it.group, Group::Suite(suite) if !suite.is_basic))),
 
         step(Full, "bank-all", "", |_| bug_bank::run(&["--known".to_owned()])),
         step(Full, "campaigns", "ci debezium flink-cdc", |run| campaigns::run(&run.log)),
@@ -94,8 +94,8 @@ pub(super) const STEPS: &[Step] = {
         step(Full, "job-upgrade", CLIENTS, |_| each("scripts/test-job-upgrade.sh", "0.3.0 0.4.0 0.5.0")),
         step(Full, "link", CLIENTS, |_| script("scripts/test-link.sh")),
         step(Full, "link-failures", CLIENTS, |_| script("scripts/test-link-failures.sh")),
-        step(Full, "zookeeper", "test kerberos nextest zookeeper", |run| pool::run(run, |it| it == Group::Full("zookeeper"))),
-        step(Full, "handover", "test kerberos nextest handover", |run| pool::run(run, |it| it == Group::Full("handover"))),
+        step(Full, "zookeeper", "test kerberos nextest zookeeper", |run| pool::run(run, |it| it.group == Group::Full("zookeeper"))),
+        step(Full, "handover", "test kerberos nextest handover", |run| pool::run(run, |it| it.group == Group::Full("handover"))),
         step(Full, "patterns", CLIENTS, |_| script("flow/flink/campaign.sh --patterns 1000")),
         step(Full, "compat", CLIENTS, |_| script("scripts/test-compat.sh")),
         step(Full, "migration", CLIENTS, |_| script("scripts/test-migration.sh")),
@@ -110,6 +110,15 @@ pub(super) const STEPS: &[Step] = {
         step(Full, "edge", "test nextest", edge_tests),
     ]
 };
+
+type Selects = fn(&Change) -> bool;
+
+/// The steps of the long tier that CI runs too, if the change touches them or they last failed.
+pub(super) const SELECTED: [(&str, Selects); 3] = [
+    ("import", |it| costly::is_selected(Group::Broker, it)),
+    ("clients", |it| costly::is_selected(Group::Broker, it)),
+    ("features", lints::features_changed),
+];
 
 /// Names that stand for several steps.
 const ALIASES: &[(&str, &str)] = &[
@@ -154,7 +163,9 @@ pub(super) fn select(args: &[String]) -> Result<(Mode, Vec<&'static Step>)> {
         ["--full"] => (Mode::Whole, Tier::First..=Tier::Full),
         _ => return Ok((Mode::Whole, by_name(&names)?)),
     };
-    let is_selected = |step: &&Step| tiers.contains(&step.tier) || step.name == "features";
+    let is_selected = |step: &&Step| {
+        tiers.contains(&step.tier) || SELECTED.iter().any(|(name, _)| *name == step.name)
+    };
     Ok((mode, STEPS.iter().filter(is_selected).collect()))
 }
 

@@ -121,7 +121,7 @@ const SUITES: &[Suite] = &[
 /// such as `Cargo.lock` or `flow/runtime/`, selects every suite.
 const COVERED: &str =
     "README.md CHANGELOG.md CONTRIBUTING.md docs/ .github/ console/ deploy/ docker/
-    .ci/ .config/build-limits.txt xtask/src/ xtask/bench-load/ compat-tests/
+    .ci/ .config/build-limits.txt .config/costly-tests.txt xtask/src/ xtask/bench-load/ compat-tests/
     scripts/demo scripts/install.sh scripts/measure- scripts/test
     broker/ consensus/ log/ smartmodule-host/ crates/api/ crates/cli/ crates/cluster/ crates/compat/
     crates/coordinator/ crates/fuzz/ crates/kerberos/ crates/link/ crates/metadata/ crates/planner/
