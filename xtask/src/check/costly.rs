@@ -6,6 +6,7 @@ use anyhow::Result;
 
 use super::inventory::{Group, Test};
 use super::source::Change;
+use super::suites::has;
 use crate::paths;
 
 const LIST: &str = ".config/costly-tests.txt";
@@ -60,13 +61,12 @@ impl CostlyTests {
 /// path, such as `Cargo.lock` or `wire/`, selects both.
 pub(super) fn is_selected(group: Group, change: &Change) -> bool {
     change.iter().flatten().any(|path| {
-        let is_in = |list: &str| list.split_whitespace().any(|it| path.starts_with(it));
         let is_of_the_other = if group == Group::Worker {
-            is_in(OF_THE_BROKER)
+            has(OF_THE_BROKER, path)
         } else {
-            is_in("flow/") && !is_in(TRANSFORMS)
+            has("flow/", path) && !has(TRANSFORMS, path)
         };
-        !is_of_the_other && !is_in(OF_NEITHER)
+        !is_of_the_other && !has(OF_NEITHER, path)
     })
 }
 

@@ -135,7 +135,8 @@ const EXHAUSTIVE: &str = "
     iceberg::catalogs::a_jdbc_catalog_in_mysql iceberg::catalogs::a_jdbc_catalog_in_sqlite
     iceberg::catalogs::a_rest_catalog iceberg::sql_sink::every_type iceberg::sql_source::options_";
 
-fn has(list: &str, text: &str) -> bool {
+/// Whether the text starts with one of the prefixes in the list.
+pub(super) fn has(list: &str, text: &str) -> bool {
     list.split_whitespace()
         .any(|prefix| match prefix.strip_prefix("./") {
             Some(inner) => text
