@@ -9,23 +9,29 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
+use std::time::Duration;
 
 use thalweg_cluster::coordinator_epoch::is_current;
 use thalweg_coordinator::runtime::{
     Append, AppendFailure, AppendId, BatchError, BatchKind, Effects, ReplyToken,
 };
 use thalweg_log::GroupId;
+use thalweg_model::backoff::Backoff;
 use thalweg_model::batch::{CheckedBatch, StoredBatch};
 use thalweg_model::{ErrorCode, LeaderEpoch, Now, Offset, Tick, Timestamp};
 use thalweg_replica::{Acks, AppendError, Origin};
 use thalweg_wire::codec::EncodeError;
 use tokio::sync::{Notify, mpsc, oneshot};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::{Coordinators, markers};
 use crate::limits::COORDINATOR_LOAD_TIMEOUT;
 use crate::partition::appends::{AppendWait, Outcome};
 use crate::task::{pause, spawn_local};
+
+/// The pause after a failed load doubles between these bounds.
+const RELOAD_PAUSE_MIN: Duration = Duration::from_millis(250);
+const RELOAD_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// The appends, replies and jobs that one step of a coordinator produces.
 pub(crate) type EffectsOf<K> = Effects<<K as Kind>::Record, <K as Kind>::Reply, <K as Kind>::Job>;
@@ -89,7 +95,7 @@ struct Instance<K> {
     id: InstanceId,
     /// None while the log is being replayed.
     active: Option<Active<K>>,
-    /// Set if the load has failed. It is retried in the next epoch, and not for each request.
+    /// Whether the load has failed, so that requests do not wait for its retries.
     is_unreadable: bool,
 }
 
@@ -388,42 +394,59 @@ impl<K: Kind> Instances<K> {
     }
 }
 
-/// Replays a partition's log, and activates its coordinator.
-async fn load<K: Kind>(coordinators: Rc<Coordinators>, id: InstanceId) {
+/// Replays a partition's log, or returns `None` if the leader epoch ends first.
+///
+/// A failed replay starts over, because its cause can pass. For example, the node may have had no
+/// free descriptor, or the log start offset may have overtaken the scan.
+async fn replay<K: Kind>(coordinators: &Coordinators, id: InstanceId) -> Option<K::Loader> {
     let (topic, partition) = (K::TOPIC, id.partition);
-    let mut loader = K::Loader::default();
-    let mut damaged = None;
-    let scanned = coordinators.partitions.scan_by_steps(id.group, |batch| {
-        damaged = K::replay(&mut loader, batch)
-            .err()
-            .or_else(|| damaged.take());
-    });
-    let scanned = scanned.await;
-    let instances = K::instances(&coordinators);
-    if !coordinators.is_current::<K>(id) {
-        return coordinators.cancel_loading::<K>(id);
-    }
+    let mut retry_pause = RELOAD_PAUSE_MIN;
+    loop {
+        let mut loader = K::Loader::default();
+        let mut damaged = None;
+        let scanned = coordinators.partitions.scan_by_steps(id.group, |batch| {
+            damaged = K::replay(&mut loader, batch)
+                .err()
+                .or_else(|| damaged.take());
+        });
+        let scanned = scanned.await;
+        if !coordinators.is_current::<K>(id) {
+            return None;
+        }
+        let Err(error) = scanned else {
+            if let Some(error) = damaged {
+                tracing::warn!(topic, partition, %error, "skipped a corrupt coordinator record");
+            }
+            return Some(loader);
+        };
 
-    if let Err(error) = scanned {
-        tracing::error!(topic, partition, %error, "the coordinator cannot load its partition");
+        drop(loader);
+        tracing::error!(topic, partition, %error, "the coordinator cannot load its partition, and will retry");
+        let instances = K::instances(coordinators);
         if let Some(instance) = instances.instances.borrow_mut().get_mut(&partition) {
             instance.is_unreadable = true;
         }
-        return instances.loaded.notify_waiters();
+        instances.loaded.notify_waiters();
+        sleep(retry_pause).await;
+        retry_pause = Backoff::new(RELOAD_PAUSE_MIN, RELOAD_PAUSE_MAX).after(retry_pause);
     }
-    if let Some(error) = damaged {
-        tracing::warn!(topic, partition, %error, "skipped a corrupt coordinator record");
-    }
+}
 
+/// Replays a partition's log, and activates its coordinator.
+async fn load<K: Kind>(coordinators: Rc<Coordinators>, id: InstanceId) {
+    let Some(loader) = replay::<K>(&coordinators, id).await else {
+        return coordinators.cancel_loading::<K>(id);
+    };
     let (machine, effects) = K::begin(&coordinators, loader, id.epoch).await;
     if !coordinators.is_current::<K>(id) {
         return coordinators.cancel_loading::<K>(id);
     }
 
     let (appends, outcomes) = mpsc::unbounded_channel();
+    let instances = K::instances(&coordinators);
     instances.put(id, Some(Active { machine, appends }));
     spawn_local(report_outcomes::<K>(Rc::clone(&coordinators), id, outcomes));
-    coordinators.execute_effects::<K>(partition, effects);
+    coordinators.execute_effects::<K>(id.partition, effects);
     instances.loaded.notify_waiters();
 }
 

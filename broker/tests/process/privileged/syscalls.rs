@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use crate::bulk::{PARTITIONS, REQUESTS, append, assert_appended};
 use crate::device::{Records, assert_kept, produce, start};
 use crate::harness::{Broker, IO_URING, batch, eventually};
+use crate::member::{Member, committed};
 use crate::metrics::{ANY_PORT, MetricsPage};
 
 /// Makes a system call of a process fail or wait, until dropped.
@@ -197,4 +198,25 @@ fn disconnect_during_topic_creation_leaves_a_replayable_metadata_log() {
     let (data, port) = broker.kill();
     let broker = Broker::start_on(&data, port, &[]).unwrap();
     assert!(broker.connect().read_all("twice", 0).unwrap().is_empty());
+}
+
+#[test]
+fn a_coordinator_loads_its_offsets_once_they_can_be_read_again() {
+    let (dir, mut broker) = start(&[]);
+    produce(&mut broker.connect(), &mut Records::new(), 3);
+    let has_committed = |member: &Member| member.acknowledged.get(&0) == Some(&3);
+    Member::new("g", "t", 1).consume(broker.port, has_committed);
+    assert!(broker.terminate().success());
+
+    // The first request for a group loads its coordinator.
+    let broker = Broker::start(dir.path());
+    let fault = SyscallFault::inject(&broker, "pread64,preadv2", "error=ENOMEM");
+    let mut client = broker.connect();
+    let offsets = std::thread::spawn(move || committed(&mut client, "g", "t", 1));
+    let has_failed = eventually(|| broker.log().contains("cannot load its partition"));
+    assert!(has_failed, "{}", broker.log());
+
+    drop(fault);
+    assert!(eventually(|| offsets.is_finished()), "{}", broker.log());
+    assert_eq!(offsets.join().unwrap().unwrap(), [(0, Some(3))].into());
 }
