@@ -8,7 +8,8 @@ use num_bigint::{BigInt, Sign};
 use crate::Value;
 use crate::decimal::{self, PRECISION_MAX, Scaled};
 
-/// The digits of an aggregate's result that its type cannot hold. No decimal has them.
+/// The digits of an aggregate's result that its type cannot hold. No decimal has them. They also stand
+/// for a sum of doubles that overflows.
 pub const OUT_OF_RANGE: i128 = i128::MAX;
 /// A column of at least this scale stands for numbers that each have their own in PostgreSQL.
 const VARIABLE_SCALE_MIN: u8 = 18;
@@ -105,6 +106,11 @@ pub fn spread(count: i64, sum: &Value, squares: &Value, scale: u8) -> String {
     let halvings = (-spread.exponent).max(0) as u32;
     let digits = (spread.mantissa << spread.exponent.max(0)) * BigInt::from(5).pow(halvings);
     format!("{digits}e-{}", halvings + 2 * u32::from(scale))
+}
+
+/// Whether no term of a sum is NaN or infinite.
+pub fn is_finite(sum: &Value) -> bool {
+    WideSum::of(sum).specials == [0; 3]
 }
 
 /// Returns the double that is nearest to a sum of doubles.

@@ -32,7 +32,7 @@ pub use options::{Options, parse_duration_ms};
 pub use print::{print_row, print_value};
 pub use row::{Changelog, Kind, Row};
 #[doc(hidden)]
-pub use source_type::{SOURCE_TYPE, SourceType};
+pub use source_type::{SOURCE_TYPE, Scale, SourceType};
 pub use time::Timestamp;
 pub use value::{Value, sort_as_hash_map};
 pub use zone::Zone;

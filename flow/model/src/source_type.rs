@@ -1,4 +1,4 @@
-//! Types of a source database whose values arrive as text, but do not compare as text.
+//! What a column's type means in its database or its query, beyond the type in which it is stored.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use crate::{DataType, Field};
 /// Before a column's name, the option of a catalog's table that has its [`SourceType`].
 pub const SOURCE_TYPE: &str = "source-type.";
 
-/// The type that a column of text has in its database.
+/// The type that a column has in its database or its query. All but `Numeric` are stored as text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SourceType {
     /// `char(n)`, whose trailing blanks are shown but not compared.
@@ -26,6 +26,19 @@ pub enum SourceType {
     Jsonb,
     /// A type whose order is not known.
     Opaque,
+    /// A `numeric` of which the scale of each value is known.
+    Numeric(Scale),
+}
+
+/// Where the values of a `numeric` have their scale from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scale {
+    /// They are whole, as sums of integers are, and stored as `BIGINT`. Their quotients have fractions.
+    Whole,
+    /// The column's scale was declared, so trailing zeros belong to the values.
+    Declared,
+    /// The rows have the text of each value.
+    InText,
 }
 
 impl SourceType {
@@ -41,6 +54,9 @@ impl SourceType {
             ("json", _) => Self::Json,
             ("jsonb", _) => Self::Jsonb,
             ("opaque", _) => Self::Opaque,
+            ("numeric", "whole") => Self::Numeric(Scale::Whole),
+            ("numeric", "text") => Self::Numeric(Scale::InText),
+            ("numeric", digits) if !digits.is_empty() => Self::Numeric(Scale::Declared),
             _ => return None,
         })
     }
@@ -69,7 +85,7 @@ impl SourceType {
     /// Gives it to the type of a column of text, or of arrays of text.
     pub fn tagged(&self, data_type: &DataType) -> DataType {
         match data_type {
-            DataType::String => self.data_type(),
+            DataType::String if !matches!(self, Self::Numeric(_)) => self.data_type(),
             DataType::Array(element) => DataType::array(self.tagged(element)),
             other => other.clone(),
         }
@@ -103,6 +119,7 @@ impl SourceType {
             Self::Json => "a json",
             Self::Jsonb => "a jsonb",
             Self::Opaque => "a type that is not text",
+            Self::Numeric(_) => "a numeric",
         };
         format!(
             "{operation} is not supported for a column that is {name} in its database; cast the column to text to treat it as text"
@@ -144,6 +161,9 @@ impl fmt::Display for SourceType {
             Self::Json => f.write_str("json"),
             Self::Jsonb => f.write_str("jsonb"),
             Self::Opaque => f.write_str("opaque"),
+            Self::Numeric(Scale::Whole) => f.write_str("numeric(whole)"),
+            Self::Numeric(Scale::Declared) => f.write_str("numeric(declared)"),
+            Self::Numeric(Scale::InText) => f.write_str("numeric(text)"),
         }
     }
 }

@@ -1,19 +1,22 @@
 //! The second reading of a statement whose names do not match exactly.
 //!
 //! A name without quotes then means the only table or column that has it in any case. All other such
-//! names are folded to lower case, as in PostgreSQL.
+//! names are folded to lower case, as in PostgreSQL. A statement whose names all match has a second
+//! reading too, if one of its aliases differs from another name only in case.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::logical_expr::LogicalPlan;
-use datafusion::sql::sqlparser::ast::{Ident, Statement, VisitorMut};
+use datafusion::logical_expr::{Expr as Planned, LogicalPlan, Projection};
+use datafusion::sql::sqlparser::ast::{
+    Expr, Ident, Query, Select, SelectItem, Statement, TableAlias, TableFactor, Visitor, VisitorMut,
+};
 use flow_model::{DataType, Field};
 
 use crate::catalog::{resolve, spelling};
-use crate::walk::{visit_relations, walk_mut};
+use crate::walk::{visit_relations, walk, walk_mut};
 use crate::{Catalog, Result, syntax};
 
 /// The spellings of the names of tables and columns, by their lower case.
@@ -43,6 +46,134 @@ pub(crate) async fn fold(catalog: &Arc<dyn Catalog>, statement: &mut Statement) 
         spellings.add_fields(table.typed().as_ref().map_or(&[], |it| it.fields()));
     }
     let _ = walk_mut(statement, &mut spellings);
+}
+
+/// Folds the aliases that have another spelling in the statement or among the columns that its `plan`
+/// reads, and their uses. Returns `None` if there is none. The exact name of a column stays.
+pub(crate) fn fold_aliases(statement: &Statement, plan: &LogicalPlan) -> Result<Option<Statement>> {
+    let mut names = Names::default();
+    let _ = walk(statement, &mut names);
+    if names.aliases.is_empty() {
+        return Ok(None);
+    }
+    let mut exact = BTreeSet::new();
+    plan.apply_with_subqueries(|node| {
+        if let LogicalPlan::TableScan(scan) = node {
+            exact.insert(scan.table_name.table().to_owned());
+            exact.extend(node.schema().fields().iter().map(|it| it.name().clone()));
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    exact.iter().for_each(|it| names.spellings.add(it));
+    let spellings = names.aliases.iter().map(|it| &names.spellings.0[it]);
+    let contested = spellings.filter(|it| it.len() > 1).flatten();
+    let mut lower = Lower(contested.filter(|it| !exact.contains(*it)).collect());
+    if lower.0.is_empty() {
+        return Ok(None);
+    }
+    let mut folded = statement.clone();
+    let _ = walk_mut(&mut folded, &mut lower);
+    Ok((folded != *statement).then_some(folded))
+}
+
+/// Gives the results of a folded statement the names that they have as it is `written`.
+pub(crate) fn with_names_of(written: &LogicalPlan, folded: LogicalPlan) -> Result<LogicalPlan> {
+    let (names, columns) = (written.schema().columns(), folded.schema().columns());
+    // A natural join can have found more shared columns.
+    if names.len() != columns.len() || names == columns {
+        return Ok(folded);
+    }
+    let named = columns.into_iter().zip(names);
+    let named =
+        named.map(|(it, name)| Planned::Column(it).alias_qualified(name.relation, name.name));
+    let projection = Projection::try_new(named.collect(), Arc::new(folded))?;
+    Ok(LogicalPlan::Projection(projection))
+}
+
+/// The visitor that collects the aliases of a statement, and the names in its expressions.
+#[derive(Default)]
+struct Names {
+    /// They are in lower case.
+    aliases: BTreeSet<String>,
+    spellings: Spellings,
+}
+
+impl Names {
+    fn add_alias(&mut self, alias: &Ident) {
+        self.aliases.insert(alias.value.to_lowercase());
+        self.spellings.add(&alias.value);
+    }
+
+    fn add_table(&mut self, alias: &TableAlias) {
+        self.add_alias(&alias.name);
+        alias.columns.iter().for_each(|it| self.add_alias(&it.name));
+    }
+}
+
+impl Visitor for Names {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
+        let tables = query.with.iter().flat_map(|it| &it.cte_tables);
+        tables.for_each(|it| self.add_table(&it.alias));
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<()> {
+        for item in &select.projection {
+            if let SelectItem::ExprWithAlias { alias, .. } = item {
+                self.add_alias(alias);
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<()> {
+        if let TableFactor::Table {
+            alias: Some(alias), ..
+        }
+        | TableFactor::Derived {
+            alias: Some(alias), ..
+        }
+        | TableFactor::Function {
+            alias: Some(alias), ..
+        }
+        | TableFactor::UNNEST {
+            alias: Some(alias), ..
+        }
+        | TableFactor::NestedJoin {
+            alias: Some(alias), ..
+        } = table
+        {
+            self.add_table(alias);
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
+        match expr {
+            Expr::Identifier(name) => self.spellings.add(&name.value),
+            Expr::CompoundIdentifier(parts) => {
+                parts.iter().for_each(|it| self.spellings.add(&it.value))
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// The visitor that folds these names where they have no quotes.
+struct Lower<'a>(BTreeSet<&'a String>);
+
+impl VisitorMut for Lower<'_> {
+    type Break = ();
+
+    fn pre_visit_ident(&mut self, name: &mut Ident) -> ControlFlow<()> {
+        if name.quote_style.is_none() && self.0.contains(&name.value) {
+            name.value = name.value.to_lowercase();
+        }
+        ControlFlow::Continue(())
+    }
 }
 
 /// Fails for a qualified sort key in another case, which DataFusion notices only when it runs the plan.

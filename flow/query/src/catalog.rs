@@ -34,13 +34,14 @@ pub struct TableName {
     pub name: String,
 }
 
-/// When the notices about a query's tables are collected.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Moment {
-    /// Before it starts. The catalog may wait for a table to become complete.
-    Before,
-    /// After it has started to read.
-    After,
+impl TableName {
+    /// Whether a statement that names this schema can mean it.
+    #[doc(hidden)]
+    pub fn is_in(&self, schema: &str) -> bool {
+        schema == DEFAULT_SCHEMA
+            || self.schema == schema
+            || (self.is_topic && schema == TYPED_SCHEMA)
+    }
 }
 
 /// A changing set of tables.
@@ -50,20 +51,28 @@ pub trait Catalog: Send + Sync {
     async fn list(&self, may_be_stale: bool) -> Result<Vec<TableName>>;
     /// Opens a listed table.
     async fn open(&self, name: &TableName) -> Result<Arc<dyn Table>>;
-    /// Returns what a reader of a listed table should know, such as that its job has failed.
+    /// Returns the catalog for one attempt at a query, unless this one serves them all.
     #[doc(hidden)]
-    async fn notices(&self, _name: &TableName, _moment: Moment) -> Vec<String> {
-        Vec::new()
+    fn for_query(self: Arc<Self>) -> Option<Arc<dyn Catalog>> {
+        None
+    }
+    /// Returns the tables that a name in a statement can mean, in order. It will read the first.
+    #[doc(hidden)]
+    async fn find(&self, schema: &str, name: &str, may_be_stale: bool) -> Result<Vec<TableName>> {
+        let mut tables = self.list(may_be_stale).await?;
+        tables.retain(|it| it.name == name && it.is_in(schema));
+        Ok(tables)
+    }
+    /// Returns what a planned query should know of the tables that it has found, such as that a job has
+    /// failed. A scan that would need a further notice fails as [outdated](Error::outdated).
+    #[doc(hidden)]
+    async fn notices(&self) -> BTreeSet<String> {
+        BTreeSet::new()
     }
     /// Returns the listed tables that a query defines.
     #[doc(hidden)]
     async fn views(&self) -> BTreeMap<TableName, ViewText> {
         BTreeMap::new()
-    }
-    /// Returns the schemas and names that a listed table reads, if it is a plain view.
-    #[doc(hidden)]
-    fn inputs(&self, _name: &TableName) -> Vec<(String, String)> {
-        Vec::new()
     }
     /// Returns the result of `SHOW JOBS`.
     #[doc(hidden)]
@@ -101,10 +110,7 @@ pub trait Table: Send + Sync {
     fn view(&self) -> Option<&View> {
         None
     }
-    /// Returns the type that a column of text has in its database, if that compares differently.
-    ///
-    /// A decimal column has one if the scale of its values is known. It is `Opaque` if the rows have the
-    /// text of each value, and `Padded` if the column's scale was declared.
+    /// Returns the type that a column has in its database or its query, if that says more than its own.
     #[doc(hidden)]
     fn source_type(&self, _column: usize) -> Option<SourceType> {
         None
@@ -229,11 +235,7 @@ async fn resolve_exactly(
         return Ok(Arc::new(table));
     }
     for may_be_stale in [true, false] {
-        let mut tables = catalog.list(may_be_stale).await?;
-        tables.retain(|table| {
-            let is_typed = table.is_topic && schema == TYPED_SCHEMA;
-            table.name == name && (schema == DEFAULT_SCHEMA || table.schema == schema || is_typed)
-        });
+        let tables = catalog.find(schema, name, may_be_stale).await?;
         match tables.as_slice() {
             [] => {}
             [first, second, ..] if !second.is_topic => {

@@ -1,6 +1,6 @@
 //! Plans and runs read-only statements.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use chrono_tz::Tz;
@@ -13,10 +13,12 @@ use datafusion::execution::{SendableRecordBatchStream, SessionStateBuilder};
 use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::prelude::{DataFrame, SQLOptions, SessionConfig, SessionContext};
+use datafusion::scalar::ScalarValue;
 use datafusion::sql::parser::Statement as Extended;
 use datafusion::sql::sqlparser::ast::{ObjectName, SetExpr, Statement};
 use flow_model::Value;
 use flow_model::Zone;
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::catalog::{DATABASE, DEFAULT_SCHEMA, TYPED_DATABASE, resolve};
@@ -113,43 +115,77 @@ impl Engine {
 
     /// Runs a query in a time zone.
     pub async fn query_in(&self, sql: &str, zone: Zone) -> Result<SendableRecordBatchStream> {
-        self.query_parsed(syntax::parse_one(sql)?, zone, ResultTypes::Portable)
-            .await
+        self.query_as(sql, zone, ResultTypes::Portable).await.1
     }
 
-    pub(crate) async fn query_parsed(
+    /// Runs a query whose result gets printed, and returns the catalog's notices about its tables.
+    #[doc(hidden)]
+    pub async fn query_with_notices(
         &self,
+        sql: &str,
+        zone: Zone,
+    ) -> (BTreeSet<String>, Result<SendableRecordBatchStream>) {
+        self.query_as(sql, zone, ResultTypes::Printed).await
+    }
+
+    pub(crate) async fn query_as(
+        &self,
+        sql: &str,
+        zone: Zone,
+        types: ResultTypes,
+    ) -> (BTreeSet<String>, Result<SendableRecordBatchStream>) {
+        let mut notices = BTreeSet::new();
+        let batches = match syntax::parse_one(sql) {
+            Ok(statement) => {
+                self.query_parsed(statement, zone, types, &mut notices)
+                    .await
+            }
+            Err(error) => Err(error),
+        };
+        (notices, batches)
+    }
+
+    pub(crate) fn query_parsed<'a>(
+        &'a self,
         mut statement: Statement,
         zone: Zone,
         types: ResultTypes,
-    ) -> Result<SendableRecordBatchStream> {
-        Settings::default().substitute(&mut statement)?;
-        let zone = (zone != Zone::UTC).then(|| dialect::zone_of_job(zone));
-        self.start(statement, zone.transpose()?, types).await
+        notices: &'a mut BTreeSet<String>,
+    ) -> BoxFuture<'a, Result<SendableRecordBatchStream>> {
+        Box::pin(async move {
+            Settings::default().substitute(&mut statement)?;
+            let zone = (zone != Zone::UTC).then(|| dialect::zone_of_job(zone));
+            self.start(statement, &[], zone.transpose()?, types, notices)
+                .await
+        })
     }
 
-    /// Runs a statement of a PostgreSQL session in its time zone.
-    pub(crate) async fn execute(
+    /// Runs a statement up to its first rows, and starts over if a table's types or state change before
+    /// them. `notices` gets those of the last attempt, even if that fails.
+    pub(crate) async fn start(
         &self,
         statement: Statement,
-        zone: Tz,
-    ) -> Result<SendableRecordBatchStream> {
-        self.start(statement, Some(zone), ResultTypes::Postgres)
-            .await
-    }
-
-    /// Starts over if a table's types change before the first rows.
-    async fn start(
-        &self,
-        statement: Statement,
+        parameters: &[ScalarValue],
         zone: Option<Tz>,
         types: ResultTypes,
+        notices: &mut BTreeSet<String>,
     ) -> Result<SendableRecordBatchStream> {
         let mut retries = 0;
         loop {
-            let plan = self
+            let catalog = Arc::clone(&self.catalog).for_query();
+            let attempt = Self {
+                catalog: catalog.unwrap_or_else(|| Arc::clone(&self.catalog)),
+                depth: self.depth,
+                ..self.nested()
+            };
+            let plan = attempt
                 .plan(statement.clone(), types == ResultTypes::Postgres)
-                .await?;
+                .await;
+            *notices = attempt.catalog.notices().await;
+            let plan = match parameters {
+                [] => plan?,
+                values => plan?.with_param_values(values.to_vec())?,
+            };
             let plan = match types {
                 ResultTypes::Postgres => plan,
                 ResultTypes::Printed => self.with_types(plan, dialect::printed_type)?,
@@ -311,7 +347,15 @@ impl Engine {
             .await
         {
             Err(error) if OF_NAMES.contains(&error.code) => error,
-            planned => return planned,
+            Ok(written) => {
+                if let Some(folded) = case_folding::fold_aliases(&statement, &written)?
+                    && let Ok(plan) = self.plan_named(folded, is_for_postgres, empty).await
+                {
+                    return case_folding::with_names_of(&written, plan);
+                }
+                return Ok(written);
+            }
+            Err(error) => return Err(error),
         };
         let mut folded = statement.clone();
         case_folding::fold(&self.catalog, &mut folded).await;

@@ -16,7 +16,6 @@ mod http;
 mod interpreter;
 mod key_catalogs;
 mod modification;
-mod notices;
 mod output;
 mod postgres;
 mod predicate;
@@ -50,7 +49,6 @@ pub use row_filter::RowFilter;
 pub use server::{Protocol, serve};
 #[doc(hidden)]
 pub use {
-    catalog::Moment,
     columns::Chunk,
     dialect::scales::without_padding,
     dialect::source_columns::numeric_as_text,

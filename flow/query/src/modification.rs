@@ -271,8 +271,10 @@ impl Modification {
         zone: Zone,
     ) -> Result<(BTreeSet<String>, BoxStream<'a, Result<Rows>>)> {
         let query = self.query(fields, key)?;
-        let start = Box::pin(engine.query_parsed(query.clone(), zone, ResultTypes::Portable));
-        let (notices, batches) = engine.with_notices(&query, start).await;
+        let mut notices = BTreeSet::new();
+        let batches = engine
+            .query_parsed(query, zone, ResultTypes::Portable, &mut notices)
+            .await;
         let chunks = batches?.map(move |batch| {
             let batch = batch?;
             let mut rows = vec![Vec::new(); batch.num_rows()];

@@ -224,6 +224,8 @@ pub(crate) struct Select {
     pub(crate) having: Option<Term>,
     pub(crate) windows: Vec<(Name, Window)>,
     pub(crate) qualify: Option<Term>,
+    /// By position, the alias that an item of `ORDER BY` or `DISTINCT ON` names if unquoted names have no case.
+    pub(crate) named_aliases: std::collections::BTreeMap<Position, String>,
 }
 
 /// An item of `FROM`, and how it joins the items before it.

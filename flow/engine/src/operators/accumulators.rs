@@ -350,9 +350,11 @@ impl Call {
         } = &self.aggregate;
         let divisor = (*reducer == Reducer::Avg).then_some(count);
         if data_type.is_approximate() {
-            return data_type
-                .narrow(exact::to_double(sum) / divisor.unwrap_or(1) as f64)
-                .into();
+            let result = data_type.narrow(exact::to_double(sum) / divisor.unwrap_or(1) as f64);
+            return match self.is_exact && result.is_infinite() && exact::is_finite(sum) {
+                true => Value::Decimal(exact::OUT_OF_RANGE),
+                false => result.into(),
+            };
         }
         let digits = exact::to_digits(sum).and_then(|sum| match divisor {
             Some(count) => exact::quotient((sum, *scale), (count.into(), 0), data_type.scale()),

@@ -13,7 +13,11 @@ use crate::{Expr, Result, common_type};
 const SCALE: u8 = 20;
 
 fn out_of_range(data_type: &T) -> String {
-    format!("a result is out of range for {data_type}; cast an operand to double precision")
+    let advice = match data_type {
+        T::Double => "divide its terms by a constant",
+        _ => "cast an operand to double precision",
+    };
+    format!("a result is out of range for {data_type}; {advice}")
 }
 
 /// Binds a call like [`standard::call`], but decimals stay decimals.
@@ -26,6 +30,8 @@ pub fn call(name: &str, mut args: Vec<Expr>) -> Result<Option<Expr>> {
             let exact = standard::call(name, args.clone())?;
             return exact.map_or_else(|| arithmetic(name, args), Ok).map(Some);
         }
+        // The engine's own `IN` would not find NaN.
+        "IN" if types().any(T::is_approximate) => return Ok(None),
         "CASE" | "COALESCE" | "IFNULL" | "NULLIF" | "GREATEST" | "LEAST" | "IN" | "ARRAY"
         | "IS DISTINCT FROM" => keep_fractions(&mut args)?,
         _ => {}
@@ -75,7 +81,7 @@ pub fn unrounded_type(exprs: &[Expr]) -> Option<T> {
 }
 
 /// Converts the numbers among `exprs` to their [`unrounded_type`].
-pub fn keep_fractions(exprs: &mut [Expr]) -> Result<()> {
+fn keep_fractions(exprs: &mut [Expr]) -> Result<()> {
     if let Some(to) = unrounded_type(exprs) {
         for expr in exprs.iter_mut().filter(|it| it.data_type.is_numeric()) {
             *expr = standard::cast(expr.clone(), &to, None)?.expect("numbers convert to decimals");
@@ -84,20 +90,42 @@ pub fn keep_fractions(exprs: &mut [Expr]) -> Result<()> {
     Ok(())
 }
 
+/// Prepares values, one of which becomes a result, for the type that PostgreSQL gives them. Decimals keep
+/// their fractions, and become a `real` beside one.
+pub fn unify(exprs: &mut [Expr]) -> Result<()> {
+    for (real, double) in [
+        (T::Float, T::Double),
+        (T::array(T::Float), T::array(T::Double)),
+    ] {
+        let has = |wanted: &T| exprs.iter().any(|it| it.data_type == *wanted);
+        if has(&real) && !has(&double) {
+            for expr in exprs
+                .iter_mut()
+                .filter(|it| common_type(&it.data_type, &real).is_some())
+            {
+                *expr = crate::cast(expr.clone(), &real, None, false)?;
+            }
+        }
+    }
+    keep_fractions(exprs)
+}
+
 /// Returns the type of an average of exact numbers.
 pub fn average_type(of: &T) -> T {
     // The average of any BIGINTs fits, such as that of times in nanoseconds.
-    let scale = if *of == T::BigInt { SCALE - 1 } else { SCALE };
+    let scale = if [T::BigInt, standard::WHOLE_NUMBER].contains(of) {
+        SCALE - 1
+    } else {
+        SCALE
+    };
     T::Decimal(PRECISION_MAX, scale.max(of.scale()))
 }
 
 /// Makes it an error if the result of a sum or an average is [`exact::OUT_OF_RANGE`].
 pub fn in_range(result: Expr) -> Result<Expr> {
     let data_type = result.data_type.clone();
-    Call::new("IN_RANGE", vec![result]).fallible(data_type.clone(), move |a, _| {
-        match a[0].as_digits() {
-            exact::OUT_OF_RANGE => Err(out_of_range(&data_type)),
-            digits => Ok(digits),
-        }
+    Call::new("IN_RANGE", vec![result]).fallible(data_type.clone(), move |a, _| match &a[0] {
+        Value::Decimal(exact::OUT_OF_RANGE) => Err(out_of_range(&data_type)),
+        number => Ok(number.clone()),
     })
 }

@@ -101,9 +101,11 @@ fn key_as(source: &SourceType, expr: Expr, orders: bool) -> Result<Expr> {
         }),
         SourceType::Opaque | SourceType::Jsonb if orders => Err(source.refusal("ordering")),
         SourceType::Jsonb => call.fallible(T::String, |a, _| flow_model::jsonb::key(a[0].as_str())),
-        SourceType::Time | SourceType::Enum(_) | SourceType::Opaque | SourceType::Json => {
-            shown(expr)
-        }
+        SourceType::Time
+        | SourceType::Enum(_)
+        | SourceType::Opaque
+        | SourceType::Json
+        | SourceType::Numeric(_) => shown(expr),
     }?;
     if !is_literal {
         return Ok(key);
@@ -182,6 +184,7 @@ fn fits(source: &SourceType, expr: &Expr) -> bool {
             | SourceType::Jsonb,
             None,
         ) => true,
+        (SourceType::Numeric(_), None) => false,
     }
 }
 

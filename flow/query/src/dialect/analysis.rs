@@ -15,8 +15,8 @@ use datafusion::logical_expr::expr::{Cast, WindowFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
-    AggregateUDF, Distinct, Expr, ExprSchemable, GroupingSet, LogicalPlan, Operator, Projection,
-    Subquery, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition,
+    AggregateUDF, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, Projection, Subquery,
+    WindowFrame, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition,
 };
 use datafusion::optimizer::AnalyzerRule;
 
@@ -24,7 +24,8 @@ use super::aggregates::in_own_order;
 use super::call::Call;
 use super::cast::Target;
 use super::correlation::with_keys_as_columns;
-use super::duplicates::{can_repeat_key, show_original_keys};
+use super::distinct_values::compares_by_value;
+use super::duplicates::{group_keys, show_original_keys};
 use super::planner::{call, convert, wrap};
 use super::representative::representative;
 use super::type_rules::{
@@ -43,6 +44,14 @@ const MOVE_VALUES: &str = "
 
 pub(super) fn moves_values(function: &str) -> bool {
     MOVE_VALUES.split_whitespace().any(|it| it == function)
+}
+
+/// Whether an aggregate with `DISTINCT` itself finds the equal values whose bits differ.
+fn finds_equal_values(function: &str, argument: &DataType) -> bool {
+    match function {
+        "array_agg" => compares_by_value(argument),
+        _ => function.starts_with("dialect_") && has_variable_scale(argument),
+    }
 }
 
 /// Whether a bound of the frame is a distance from the value of the row.
@@ -158,17 +167,8 @@ impl Types<'_> {
         }
     }
 
-    /// Corrects a group key, which keeps its name.
+    /// Corrects a group key that no aggregate can compute again. It keeps its name.
     fn group(self, key: &mut Expr) -> Result<()> {
-        match key {
-            Expr::GroupingSet(GroupingSet::Rollup(keys) | GroupingSet::Cube(keys)) => {
-                return keys.iter_mut().try_for_each(|it| self.group(it));
-            }
-            Expr::GroupingSet(GroupingSet::GroupingSets(sets)) => {
-                return sets.iter_mut().flatten().try_for_each(|it| self.group(it));
-            }
-            _ => {}
-        }
         if self.has_forms(key)? {
             let (relation, name) = key.qualified_name();
             *key = representative(std::mem::take(key).unalias()).alias_qualified(relation, name);
@@ -193,8 +193,8 @@ impl Types<'_> {
                 }
             }
             LogicalPlan::Aggregate(aggregate) => {
-                let keys = aggregate.group_expr.iter_mut();
-                (keys.filter(|it| !can_repeat_key(it))).try_for_each(|it| self.group(it))?;
+                let keys = group_keys(&mut aggregate.group_expr).into_iter();
+                (keys.filter(|it| it.is_volatile())).try_for_each(|it| self.group(it))?;
             }
             LogicalPlan::Distinct(Distinct::On(distinct)) => {
                 let order = distinct.sort_expr.iter_mut().flatten();
@@ -276,7 +276,10 @@ impl Types<'_> {
                     } else if it.params.distinct && it.func.name() == "count" {
                         self.equate_members(argument)?;
                         self.unsign_zeros(argument);
-                    } else if it.params.distinct && self.has_forms(argument)? {
+                    } else if it.params.distinct
+                        && self.has_forms(argument)?
+                        && !finds_equal_values(it.func.name(), &self.of(argument))
+                    {
                         *argument = representative(std::mem::take(argument));
                     }
                 }

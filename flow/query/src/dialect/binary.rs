@@ -32,6 +32,9 @@ pub(super) const OVERLOADS: &[Overload] = &[
     overload("convert_from", &[Other, Text], TEXT, |a| Ok(str::from_utf8(utf8(a)?).map_err(invalid)?.into())),
     overload("md5", &[Other], TEXT, |a| encode(&Md5::digest(bytes(&a[0])?), "hex").map(Datum::from)),
     overload("convert_to", &[Text, Text], BYTES, |a| utf8(a).map(datum)),
+    // The bytes of a digest. That of a text is hexadecimal text.
+    overload("dialect_digest", &[Text], BYTES, |a| decode(bytes(&a[0])?, "hex")),
+    overload("dialect_digest", &[Other], BYTES, |a| Ok(a[0].clone())),
     // The second argument is what a byte counts.
     overload("dialect_size", &[Other, Int], INT, |a| Ok((bytes(&a[0])?.len() as i128 * a[1].int()?).into())),
 ];

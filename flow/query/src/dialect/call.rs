@@ -87,6 +87,7 @@ fn overloads() -> impl Iterator<Item = &'static Overload> {
         binary::OVERLOADS,
         series::OVERLOADS,
         information::OVERLOADS,
+        super::distinct_values::OVERLOADS,
         super::moments::OVERLOADS,
         super::subqueries::OVERLOADS,
         super::source_types::OVERLOADS,

@@ -12,6 +12,7 @@ use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan};
 use datafusion::optimizer::AnalyzerRule;
 
+use super::distinct_values::SORTED;
 use super::unsupported;
 
 const REFUSED: &str = "a subscript, unnest or function of an array with several dimensions";
@@ -19,7 +20,8 @@ const REFUSED: &str = "a subscript, unnest or function of an array with several 
 const BUILD: [&str; 2] = ["make_array", "array_agg"];
 
 /// These give the same for both kinds of array, or are no functions of PostgreSQL.
-const HARMLESS: [&str; 7] = [
+const HARMLESS: [&str; 8] = [
+    SORTED,
     "make_array",
     "array_agg",
     "array_length",

@@ -7,8 +7,10 @@ use datafusion::common::Column;
 use datafusion::error::Result;
 use datafusion::functions_aggregate::expr_fn::{bool_and, first_value};
 use datafusion::functions_window::expr_fn::row_number;
+use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{
-    Aggregate, Distinct, Expr, ExprFunctionExt, Join, LogicalPlan, LogicalPlanBuilder, Projection,
+    Aggregate, Distinct, Expr, ExprFunctionExt, GroupingSet, Join, LogicalPlan, LogicalPlanBuilder,
+    Projection, when,
 };
 
 use super::planner::call;
@@ -45,15 +47,15 @@ pub(super) fn show_original_keys(
         LogicalPlan::Aggregate(it) => (&it.input, it.group_expr.clone(), it.aggr_expr.clone()),
         _ => return Ok(plan),
     };
+    let has_sets = matches!(keys[..], [Expr::GroupingSet(_)]);
     // The schema has a repeated key only once.
-    for at in (0..keys.len()).rev() {
-        if keys[..at].contains(&keys[at]) {
-            keys.remove(at);
-        }
+    let distinct = Vec::from_iter(grouping_set_to_exprlist(&keys)?.into_iter().cloned());
+    if !has_sets {
+        keys.clone_from(&distinct);
     }
     let (mut results, count) = (columns(&plan), aggregates.len());
-    for (at, key) in keys.iter_mut().enumerate() {
-        if !can_repeat_key(key) {
+    for (at, key) in distinct.iter().enumerate() {
+        if key.is_volatile() {
             continue;
         }
         let (relation, field) = plan.schema().qualified_field(at);
@@ -64,7 +66,13 @@ pub(super) fn show_original_keys(
             // Only with an order does DataFusion keep the values of all groups in one column.
             let order = vec![compared.clone().sort(true, false)];
             aggregates.push(first_value(original, order).alias(name));
-            (*key, results[at]) = (named(compared), named(aggregate));
+            for copy in group_keys(&mut keys).into_iter().filter(|it| **it == *key) {
+                *copy = named(compared.clone());
+            }
+            results[at] = named(match has_sets {
+                true => when(results[at].clone().is_not_null(), aggregate).end()?,
+                false => aggregate,
+            });
         } else if field.data_type().is_floating() {
             aggregates.push(bool_and(call("dialect_is_negative", vec![original])).alias(name));
             results[at] = named(call("dialect_signed", vec![results[at].clone(), aggregate]));
@@ -77,7 +85,13 @@ pub(super) fn show_original_keys(
     Projection::try_new(results, Arc::new(groups)).map(LogicalPlan::Projection)
 }
 
-/// Whether an aggregate can compute the key again.
-pub(super) fn can_repeat_key(key: &Expr) -> bool {
-    !matches!(key, Expr::GroupingSet(_)) && !key.is_volatile()
+/// Returns the keys of `GROUP BY`, or those of all its grouping sets.
+pub(super) fn group_keys(keys: &mut [Expr]) -> Vec<&mut Expr> {
+    match keys {
+        [Expr::GroupingSet(GroupingSet::Rollup(keys) | GroupingSet::Cube(keys))] => {
+            keys.iter_mut().collect()
+        }
+        [Expr::GroupingSet(GroupingSet::GroupingSets(sets))] => sets.iter_mut().flatten().collect(),
+        plain => plain.iter_mut().collect(),
+    }
 }

@@ -25,6 +25,7 @@ pub(super) const OVERLOADS: &[Overload] = &[
     overload("regexp_like", &[Text, Text, Text], BOOL, is_match),
     overload("regexp_match", &[Text, Text], |_| texts(), groups),
     overload("regexp_match", &[Text, Text, Text], |_| texts(), groups),
+    overload("dialect_regexp_substr", &[Text, Text], TEXT, first_match),
     overload("regexp_count", &[Text, Text], INT, count),
     overload("regexp_count", &[Text, Text, Int], INT, count),
     overload("regexp_count", &[Text, Text, Int, Text], INT, count),
@@ -175,6 +176,14 @@ fn number_at(arguments: &[Datum], at: usize, least: usize) -> Result<usize> {
 fn is_match(arguments: &[Datum]) -> Result<Datum> {
     with_compiled(arguments, flags_at(arguments, 2)?, |regex, text| {
         Ok(regex.first.is_match(text).into())
+    })
+}
+
+fn first_match(arguments: &[Datum]) -> Result<Datum> {
+    with_compiled(arguments, "", |regex, text| {
+        let captures = regex.matches(text, 1).next().transpose()?;
+        let found = captures.and_then(|it| it.get_match());
+        Ok(found.map_or(Datum::Null, |it| text[it.range()].into()))
     })
 }
 

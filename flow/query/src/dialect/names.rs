@@ -3,19 +3,18 @@
 //! Which columns a table has is known only to the planner, so such a name becomes a call of
 //! [`INPUT_COLUMN`].
 
-use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     Distinct, ExceptSelectItem, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr,
     Ident, JoinConstraint, JoinOperator, ObjectName, OrderByKind, PipeOperator, Query, Select,
-    SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableFactor, Value, VisitMut, VisitorMut,
-    WildcardAdditionalOptions,
+    SelectItem, SelectItemQualifiedWildcardKind, SetExpr, TableFactor, TableWithJoins, Value,
+    VisitMut, VisitorMut, WildcardAdditionalOptions,
 };
 
-use super::planner::{CAST, INPUT_COLUMN, UNIFY};
-use super::shared_columns::merge;
-use super::translate::{arguments, call, take, text};
+use super::planner::INPUT_COLUMN;
+use super::shared_columns::{arrange, merge};
+use super::translate::{call, take, text};
 use super::unsupported;
 use crate::error::code;
 use crate::syntax::parts;
@@ -74,54 +73,10 @@ struct SharingJoin {
     /// The side that has the value of a shared column: `l`, `r`, or `f` for the first that is
     /// there.
     side: char,
-    /// For an inner join, what is known about the columns of its left and of its right side.
-    computed: Option<[BTreeMap<String, bool>; 2]>,
-}
-
-/// Whether a value lacks a declared precision. None if it is that of columns, whose types tell.
-fn is_computed(expr: &mut Expr) -> Option<bool> {
-    let choices = match expr {
-        Expr::Identifier(_) | Expr::CompoundIdentifier(_) => return None,
-        Expr::Nested(inner) => return is_computed(inner),
-        Expr::Case {
-            conditions,
-            else_result: Some(otherwise),
-            ..
-        } => {
-            let results = conditions.iter_mut().map(|it| &mut it.result);
-            results.chain([&mut **otherwise]).collect()
-        }
-        Expr::Function(function) => match function.name.to_string().to_lowercase().as_str() {
-            CAST => return Some(!function.to_string().ends_with(")')")),
-            UNIFY | "nullif" => return is_computed(arguments(function).first_mut()?),
-            "coalesce" | "greatest" | "least" => arguments(function),
-            _ => return Some(true),
-        },
-        _ => return Some(true),
-    };
-    (choices.into_iter().any(|it| is_computed(it) == Some(true))).then_some(true)
-}
-
-fn computed_columns(table: &TableFactor) -> BTreeMap<String, bool> {
-    let TableFactor::Derived { subquery, .. } = table else {
-        return BTreeMap::new();
-    };
-    let items = subquery
-        .body
-        .as_select()
-        .into_iter()
-        .flat_map(|it| &it.projection);
-    let known = items.filter_map(|item| match item {
-        SelectItem::ExprWithAlias { expr, alias } => {
-            Some((alias.value.clone(), is_computed(&mut expr.clone())?))
-        }
-        _ => None,
-    });
-    known.collect()
 }
 
 impl SharingJoin {
-    fn of(first: &TableFactor, right: &TableFactor, join: &JoinOperator) -> Option<Self> {
+    fn of(join: &JoinOperator) -> Option<Self> {
         use JoinOperator::{FullOuter, Inner, Join, Left, LeftOuter, Right, RightOuter};
         let (constraint, side) = match join {
             Join(it) | Inner(it) | Left(it) | LeftOuter(it) => (it, 'l'),
@@ -136,21 +91,33 @@ impl SharingJoin {
             JoinConstraint::Natural => None,
             JoinConstraint::On(_) | JoinConstraint::None => return None,
         };
-        let is_inner = matches!(join, Join(_) | Inner(_));
-        let computed = is_inner.then(|| [first, right].map(computed_columns));
-        Some(Self {
-            names,
-            side,
-            computed,
-        })
+        Some(Self { names, side })
     }
 
     fn all_of(select: &Select) -> Vec<Self> {
-        let joins = select.from.iter().flat_map(|from| {
-            (from.joins.iter())
-                .filter_map(|it| Self::of(&from.relation, &it.relation, &it.join_operator))
-        });
-        joins.collect()
+        select.from.iter().flat_map(Self::within).collect()
+    }
+
+    /// Returns the joins from left to right, including those in parentheses without an alias.
+    fn within(from: &TableWithJoins) -> Vec<Self> {
+        let nested = |table: &TableFactor| match table {
+            TableFactor::NestedJoin {
+                table_with_joins,
+                alias: None,
+            } => Self::within(table_with_joins),
+            _ => Vec::new(),
+        };
+        let mut joins = nested(&from.relation);
+        for join in &from.joins {
+            let mut all = nested(&join.relation);
+            match Self::of(&join.join_operator) {
+                // Its right side has no single value, and [`resolve_shared`] refuses this order.
+                Some(own) if own.side != 'l' => all.insert(0, own),
+                own => all.extend(own),
+            }
+            joins.append(&mut all);
+        }
+        joins
     }
 
     fn may_share(&self, name: &str) -> bool {
@@ -159,18 +126,30 @@ impl SharingJoin {
 }
 
 fn shared_column(joins: &[SharingJoin], name: &Ident) -> Option<Expr> {
-    let sharing = Vec::from_iter(joins.iter().filter(|it| it.may_share(&name.value)));
-    let computed = sharing.last()?.computed.iter().flatten();
-    let computed = computed.map(|it| {
-        Expr::value(
-            it.get(&name.value)
-                .map_or(Value::Null, |it| Value::Boolean(*it)),
-        )
-    });
-    let sides = text(String::from_iter(sharing.iter().map(|it| it.side)));
-    let arguments = [text(&name.value), Expr::Identifier(name.clone()), sides];
-    let arguments = arguments.into_iter().chain(computed);
-    Some(call(INPUT_COLUMN, arguments))
+    let sharing = joins.iter().filter(|it| it.may_share(&name.value));
+    let sides = String::from_iter(sharing.map(|it| it.side));
+    let arguments = [
+        text(&name.value),
+        Expr::Identifier(name.clone()),
+        text(&sides),
+    ];
+    (!sides.is_empty()).then(|| call(INPUT_COLUMN, arguments))
+}
+
+/// Lets the planner choose the side that each inner join shows. It hides the joins from the other
+/// functions of this module, and so comes after them.
+pub(super) fn choose_sides(select: &mut Select) {
+    (select.from.iter_mut())
+        .filter(|it| !SharingJoin::within(it).is_empty())
+        .for_each(arrange);
+}
+
+/// Gives joins each shared column once, for a wildcard or an alias that covers them.
+pub(super) fn merge_shared(from: &mut TableWithJoins) {
+    let joins = SharingJoin::within(from);
+    if !joins.is_empty() {
+        merge(from, joins.iter().any(|it| it.names.is_none()));
+    }
 }
 
 pub(crate) fn except(names: impl IntoIterator<Item = Ident>) -> WildcardAdditionalOptions {
@@ -243,10 +222,7 @@ fn resolve_shared(select: &mut Select) -> Result<()> {
         matches!(it, SelectItem::Wildcard(_)) && (expansion.is_none() || !is_plain(it))
     };
     if select.projection.iter().any(is_unknown) {
-        let is_natural = joins.iter().any(|it| it.names.is_none());
-        for from in select.from.iter_mut().filter(|it| !it.joins.is_empty()) {
-            merge(from, is_natural);
-        }
+        select.from.iter_mut().for_each(merge_shared);
         return Ok(());
     }
     for item in std::mem::take(&mut select.projection) {

@@ -17,10 +17,10 @@ use super::allowed::is_allowed;
 use super::analysis::{has_distance, moves_values};
 use super::arrays::QUANTIFIED;
 use super::call::{Call, no_overload, resolve};
+use super::candidates::unify_candidates;
 use super::cast::Target;
 use super::dimensions::check_subscript;
 use super::numeric::Numeric;
-use super::shared_columns::shows_right;
 use super::strings::AS_TEXT;
 use super::text_types::TextType;
 use super::type_rules::{
@@ -28,7 +28,7 @@ use super::type_rules::{
     has_own_order, has_variable_scale, has_zone, is_encoded, is_jsonb, portable_type, timestamp,
     variable,
 };
-use super::unsupported;
+use super::{distinct_values, unsupported};
 use crate::columns::ZONE;
 
 /// Casts its first argument to the type that its second names.
@@ -39,7 +39,6 @@ pub(super) const UNIFY: &str = "dialect_unify";
 pub(super) const LIKE_OTHERS: &str = "dialect_like_others";
 /// The input's column that its first argument names, or else its second argument. A third has a
 /// letter for each join that may share the column, which tells the side that has the value.
-/// For an inner join, two more tell whether each side is computed, or are NULL if that is open.
 pub(super) const INPUT_COLUMN: &str = "dialect_input_column";
 pub(super) const SPECIAL_FORMS: [&str; 4] = [CAST, UNIFY, LIKE_OTHERS, INPUT_COLUMN];
 /// DataFusion's functions whose first two arguments are arrays, or an array and an element.
@@ -56,13 +55,13 @@ pub(super) fn literal_text(expr: &Expr) -> Option<&str> {
 }
 
 /// Whether it takes its type from where it is used, as quoted literals and parameters do.
-fn is_untyped(expr: &Expr) -> bool {
+pub(super) fn is_untyped(expr: &Expr) -> bool {
     literal_text(expr).is_some()
         || matches!(expr, Expr::Placeholder(Placeholder { field: None, .. }))
 }
 
 /// An integer literal is an `integer` if it fits.
-fn narrow(expr: &mut Expr) {
+pub(super) fn narrow(expr: &mut Expr) {
     if let Some(ScalarValue::Int64(Some(value))) = expr.as_literal()
         && let Ok(value) = i32::try_from(*value)
     {
@@ -182,18 +181,6 @@ fn input_column(name: &str, otherwise: Expr, join: &[Expr], schema: &DFSchema) -
         return Ok(otherwise);
     }
     let mut columns = Vec::from_iter(columns.into_iter().map(Expr::Column));
-    if let ([left, right], [_, in_left, in_right]) = (&columns[..], join)
-        && shows_right(
-            [left, right],
-            [in_left, in_right].map(|it| {
-                it.as_literal()
-                    .and_then(|it| bool::try_from(it.clone()).ok())
-            }),
-            schema,
-        )
-    {
-        columns.reverse();
-    }
     unify(columns.iter_mut().collect(), Purpose::Choice, schema)?;
     Ok(match (sides.chars().last(), &columns[..]) {
         (Some('f'), [first, .., last]) => coalesce(vec![first.clone(), last.clone()]),
@@ -331,20 +318,12 @@ pub(super) fn unify_operands(mut expr: Expr, schema: &DFSchema) -> Result<Expr> 
     narrow(&mut expr);
     let compared = match &mut expr {
         Expr::Case(case) => {
-            let (tests, results): (Vec<_>, Vec<_>) = case
-                .when_then_expr
-                .iter_mut()
-                .map(|(test, result)| (&mut **test, &mut **result))
-                .unzip();
+            let results = case.when_then_expr.iter_mut().map(|it| &mut *it.1);
             let otherwise = case.else_expr.as_deref_mut().into_iter();
             unify(otherwise.chain(results).collect(), Purpose::Choice, schema)?;
-            let operand = case.expr.as_deref_mut();
-            operand.map_or(Vec::new(), |operand| {
-                [operand].into_iter().chain(tests).collect()
-            })
+            return unify_candidates(expr, schema);
         }
-        Expr::InList(it) => [&mut *it.expr].into_iter().chain(&mut it.list).collect(),
-        Expr::Between(it) => vec![&mut *it.expr, &mut *it.low, &mut *it.high],
+        Expr::InList(_) | Expr::Between(_) => return unify_candidates(expr, schema),
         Expr::BinaryExpr(it) => vec![&mut *it.left, &mut *it.right],
         // DataFusion plans `trim` and `position` without asking the dialect.
         Expr::ScalarFunction(it) if it.name().ends_with("trim") || it.name() == "strpos" => {
@@ -619,6 +598,10 @@ impl ExprPlanner for Planner {
             {
                 std::mem::take(value)
             }
+            ("array_remove" | "array_replace", arguments) => {
+                unify_elements(arguments.iter_mut().collect(), schema)?;
+                resolved(&name, raw.args, schema)?
+            }
             ("to_hex", [number]) => {
                 let bits = width(number, schema)?;
                 resolved("dialect_to_hex", vec![std::mem::take(number), bits], schema)?
@@ -641,6 +624,8 @@ impl ExprPlanner for Planner {
                 {
                     let to = if own == Class::Date {
                         types[0].clone()
+                    } else if is_untyped(value) && compared == Class::Float {
+                        types[1].clone()
                     } else {
                         compared.default_type()
                     };
@@ -704,11 +689,8 @@ impl ExprPlanner for Planner {
     }
 
     fn plan_aggregate(&self, mut raw: RawAggregateExpr) -> Result<PlannerResult<RawAggregateExpr>> {
-        // With `DISTINCT`, the order must stay equal to the argument.
-        for key in raw.order_by.iter_mut().map(|it| &mut it.expr) {
-            if raw.func.name() == "string_agg" && raw.distinct && raw.args.first() == Some(key) {
-                wrap(AS_TEXT, key);
-            }
+        if let Some(sorted) = distinct_values::plan(&raw) {
+            return Ok(PlannerResult::Planned(sorted));
         }
         adapt_aggregate(raw.func.name(), &mut raw.args)?;
         Ok(PlannerResult::Original(raw))

@@ -25,7 +25,7 @@ use crate::provider::Provider;
 const SCALING: [&str; 3] = ["round", "trunc", "trim_scale"];
 
 /// Returns whether each column of a table has a type that stands for a plain `numeric`.
-fn of_table(scan: &TableScan) -> Vec<bool> {
+pub(super) fn of_table(scan: &TableScan) -> Vec<bool> {
     let source = source_as_provider(&scan.source).ok();
     let provider = source.as_deref().and_then(|it| {
         let any: &dyn std::any::Any = it;

@@ -10,7 +10,13 @@ use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
 use datafusion::optimizer::AnalyzerRule;
 
 const ALL_ROWS: usize = usize::MAX >> 1;
-const ORDER_SENSITIVE: [&str; 4] = ["array_agg", "string_agg", "first_value", "last_value"];
+const ORDER_SENSITIVE: [&str; 5] = [
+    "array_agg",
+    "string_agg",
+    "first_value",
+    "last_value",
+    "nth_value",
+];
 
 fn sees_order(expr: &Expr) -> bool {
     let found = expr.exists(|it| {

@@ -1,22 +1,25 @@
-//! Gives the text of a `char(n)`, time, interval, JSON or plain `numeric` the type that the dialect has for it.
+//! Gives a stored `char(n)`, time, interval, JSON or plain `numeric` the type that the dialect has for it.
 
 use std::sync::Arc;
 
 use chrono_tz::Tz;
 use datafusion::arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
+use datafusion::arrow::compute;
 use datafusion::arrow::datatypes::{DataType, Schema, SchemaRef};
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::functions::string::expr_fn::rtrim;
-use datafusion::logical_expr::{Expr, Operator, lit};
-use flow_model::{DataType as T, Field, SourceType};
+use datafusion::logical_expr::{Expr, Operator, cast, lit};
+use datafusion::scalar::ScalarValue;
+use flow_model::{DataType as T, Field, Scale, SourceType};
 
 use super::cast::Target;
 use super::datum::Datum;
 use super::planner::literal_text;
 use super::text_types::TextType;
-use super::type_rules::{INTERVAL, TIME, with_own_scales};
+use super::type_rules::{INTERVAL, TIME, WHOLE, is_jsonb, with_own_scales};
 use crate::{Error, Result, Table, columns};
 
-/// Returns the type of a column of text, or of arrays of text, that has this source type.
+/// Returns the type of a column that has this source type.
 pub(super) fn data_type(plain: &DataType, source: Option<&SourceType>) -> DataType {
     match (plain, source) {
         (DataType::List(element), Some(_)) => {
@@ -27,6 +30,7 @@ pub(super) fn data_type(plain: &DataType, source: Option<&SourceType>) -> DataTy
         (DataType::Utf8, Some(SourceType::Jsonb)) => TextType::Jsonb.data_type(),
         (DataType::Utf8, Some(SourceType::Interval)) => INTERVAL,
         (DataType::Utf8, Some(SourceType::Time)) => TIME,
+        (DataType::Int64, Some(SourceType::Numeric(Scale::Whole))) => WHOLE,
         _ => plain.clone(),
     }
 }
@@ -34,6 +38,11 @@ pub(super) fn data_type(plain: &DataType, source: Option<&SourceType>) -> DataTy
 pub(super) fn convert_column(column: ArrayRef, to: &DataType) -> Result<ArrayRef> {
     if column.data_type() == to {
         return Ok(column);
+    } else if *to == WHOLE {
+        return Ok(compute::cast(&column, to)?);
+    } else if is_jsonb(to) {
+        // The text stays as its database has shown it.
+        return Datum::collect(Datum::column(&column)?, to);
     }
     let (target, texts) = (Target::from(to.clone()), Datum::column(&column)?);
     let values = texts.iter().map(|it| target.convert(it, Tz::UTC));
@@ -53,7 +62,7 @@ pub fn numeric_as_text(data_type: &T) -> Option<T> {
 /// Returns the type in which the rows have a plain `numeric`, if that is text.
 fn numeric_text(table: &dyn Table, column: usize) -> Option<T> {
     numeric_as_text(&table.fields()[column].data_type)
-        .filter(|_| table.source_type(column) == Some(SourceType::Opaque))
+        .filter(|_| table.source_type(column) == Some(SourceType::Numeric(Scale::InText)))
 }
 
 /// Returns the columns as the rows of a table have them.
@@ -103,6 +112,39 @@ pub(crate) fn convert(batch: RecordBatch, schema: &SchemaRef) -> Result<RecordBa
     )?)
 }
 
+fn as_integer(expr: &Expr) -> Option<Expr> {
+    match expr.as_literal()? {
+        ScalarValue::Decimal128(Some(digits), _, 0) => i64::try_from(*digits).ok().map(lit),
+        _ => None,
+    }
+}
+
+/// Returns a filter for rows that have integers in each column that `is_whole`. Such a column is compared
+/// with whole constants directly, so that a table can find its keys.
+fn with_integers(filter: Expr, is_whole: &dyn Fn(&Expr) -> bool) -> Option<Expr> {
+    use Operator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    let rewritten = filter.transform_down(|mut expr| {
+        if let Expr::BinaryExpr(test) = &mut expr
+            && is_whole(&test.left)
+            && matches!(test.op, Eq | NotEq | Lt | LtEq | Gt | GtEq)
+            && let Some(integer) = as_integer(&test.right)
+        {
+            *test.right = integer;
+        } else if let Expr::InList(test) = &mut expr
+            && is_whole(&test.expr)
+            && let Some(list) = test.list.iter().map(as_integer).collect::<Option<_>>()
+        {
+            test.list = list;
+        } else if is_whole(&expr) {
+            expr = cast(expr, WHOLE);
+        } else {
+            return Ok(Transformed::no(expr));
+        }
+        Ok(Transformed::new(expr, true, TreeNodeRecursion::Jump))
+    });
+    Some(rewritten.ok()?.data)
+}
+
 /// Returns a filter in a form that holds for the table's own rows, if there is one.
 pub(crate) fn plain_filter(table: &dyn Table, filter: &Expr) -> Option<Expr> {
     let index = |name: &str| table.fields().iter().position(|it| it.name == name);
@@ -115,7 +157,10 @@ pub(crate) fn plain_filter(table: &dyn Table, filter: &Expr) -> Option<Expr> {
     };
     let mut used = filter.column_refs().into_iter();
     if !used.any(|it| index(&it.name).is_some_and(is_converted)) {
-        return Some(filter.clone());
+        let source = |it: &Expr| table.source_type(index(&it.try_as_col()?.name)?);
+        return with_integers(filter.clone(), &|it| {
+            source(it) == Some(SourceType::Numeric(Scale::Whole))
+        });
     }
     // This lets a table find a row by a key of the type `char(n)`.
     if let Expr::BinaryExpr(test) = filter

@@ -19,7 +19,8 @@ use flow_model::SourceType;
 use super::arrays::QUANTIFIED;
 use super::call::{INT, Overload, overload};
 use super::datum::Datum;
-use super::duplicates::{can_repeat_key, show_original_keys};
+use super::distinct_values::SORTED;
+use super::duplicates::show_original_keys;
 use super::invalid;
 use super::planner::{call, literal_text, wrap};
 use super::type_rules::{Class, element_type};
@@ -30,18 +31,19 @@ use crate::provider::Provider;
 /// Gives the position of its first argument among the others.
 const POSITION: &str = "dialect_label_position";
 pub(super) const OVERLOADS: &[Overload] =
-    &[overload(POSITION, &[Class::Text], INT, position).variadic()];
+    &[overload(POSITION, &[Class::Text], INT, |a| position(&a[0], &a[1..])).variadic()];
 /// The functions whose result consists of their arguments. An array has the source type of its elements.
-const CHOOSING: &str = "coalesce nvl min max any_value first_value last_value nth_value lag lead array_element array_slice array_agg make_array";
+const CHOOSING: &str = "coalesce nvl min max any_value first_value last_value nth_value lag lead array_element array_slice array_agg make_array dialect_sorted";
 /// The functions that ignore the case of a `citext`, besides those with patterns.
 const SEARCHING: [&str; 4] = ["strpos", "replace", "split_part", "translate"];
 
-fn position(arguments: &[Datum]) -> crate::Result<Datum> {
-    if arguments[0].is_null() {
+/// Returns the position of a value among the labels of its enum.
+pub(super) fn position(value: &Datum, labels: &[Datum]) -> crate::Result<Datum> {
+    if value.is_null() {
         return Ok(Datum::Null);
     }
-    let label = arguments[0].text()?;
-    let found = arguments[1..]
+    let label = value.text()?;
+    let found = labels
         .iter()
         .position(|it| it.text().is_ok_and(|it| it == label));
     found
@@ -313,6 +315,13 @@ impl<'a> Scope<'a> {
             {
                 return refuse(&SourceType::Caseless, "a grouping set");
             }
+            Expr::ScalarFunction(it) if it.name() == SORTED => match self.type_of(&it.args[0]) {
+                Some(SourceType::Enum(labels)) => {
+                    it.args.extend(labels.iter().map(|it| lit(it.as_str())));
+                }
+                Some(source) if it.args[1] != lit("") => return refuse(&source, "ordering"),
+                _ => {}
+            },
             Expr::ScalarFunction(it) => self.check_function(it)?,
             Expr::AggregateFunction(it) => self.correct_aggregate(it)?,
             Expr::WindowFunction(it) => {
@@ -354,7 +363,7 @@ impl<'a> Scope<'a> {
             LogicalPlan::Aggregate(it) => it
                 .group_expr
                 .iter()
-                .any(|it| can_repeat_key(it) && self.is_caseless(it)),
+                .any(|it| !it.is_volatile() && self.is_caseless(it)),
             LogicalPlan::Distinct(_) => {
                 self.own.iter().any(|it| it.1 == Some(SourceType::Caseless))
             }

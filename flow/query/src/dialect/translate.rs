@@ -16,7 +16,8 @@ use super::arrays::QUANTIFIED;
 use super::cast::Target;
 use super::functions::check_name;
 use super::names::{
-    can_repeat, check_case_of_tables, check_single_use, resolve_order, resolve_select,
+    can_repeat, check_case_of_tables, check_single_use, choose_sides, merge_shared, resolve_order,
+    resolve_select,
 };
 use super::planner::{CAST, LIKE_OTHERS, UNIFY};
 use super::series::{self, SERIES};
@@ -129,6 +130,13 @@ impl Translator {
             TableFactor::Function {
                 name, args, alias, ..
             } => (name, args, alias),
+            TableFactor::NestedJoin {
+                table_with_joins,
+                alias: Some(_),
+            } => {
+                merge_shared(table_with_joins);
+                return Ok(());
+            }
             TableFactor::UNNEST { array_exprs, .. } => {
                 array_exprs.iter_mut().for_each(series_as_array);
                 return Ok(());
@@ -277,6 +285,7 @@ fn translate_body(body: &mut SetExpr) {
             }
         }
         SetExpr::Select(select) => {
+            choose_sides(select);
             for window in &mut select.named_window {
                 if let NamedWindowExpr::WindowSpec(spec) = &mut window.1 {
                     restore_bounds(spec);
@@ -579,7 +588,7 @@ fn unnamed(arguments: &mut [FunctionArg]) -> impl Iterator<Item = &mut Expr> {
     })
 }
 
-pub(super) fn arguments(function: &mut Function) -> Vec<&mut Expr> {
+fn arguments(function: &mut Function) -> Vec<&mut Expr> {
     match &mut function.args {
         FunctionArguments::List(list) => unnamed(&mut list.args).collect(),
         _ => Vec::new(),

@@ -1,5 +1,6 @@
 //! Prepared statements and the types of their parameters.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use datafusion::sql::sqlparser::ast::{
 use futures::future::BoxFuture;
 use pgwire::api::ClientInfo;
 use pgwire::api::portal::{Format, Portal};
-use pgwire::api::results::{FieldInfo, QueryResponse};
+use pgwire::api::results::FieldInfo;
 use pgwire::api::stmt::QueryParser;
 use pgwire::error::PgWireResult;
 use postgres_types::Type;
@@ -22,9 +23,8 @@ use super::copy::CopyOut;
 use super::cursors::{declaration, name_of};
 use super::data_type::{arrow_type, postgres_type};
 use super::interpreted::{self, Request};
-use super::session::{Session, returns_rows, tagged};
+use super::session::{Session, returns_rows};
 use super::{decode, encode};
-use crate::engine::ResultTypes;
 use crate::erased::Erased;
 use crate::error::code;
 use crate::text::text;
@@ -234,30 +234,15 @@ impl Session {
         &self,
         portal: &Portal<Arc<Prepared>>,
         statement: &Statement,
+        notices: &mut BTreeSet<String>,
     ) -> Result<SendableRecordBatchStream> {
         let prepared = &portal.statement.statement;
         let Some(query) = prepared.query.as_deref().cloned() else {
-            return self.start(statement.clone()).await;
+            return self.start(statement.clone(), &[], notices).await;
         };
         let values = self.parameter_values(portal)?;
         let query = with_numerics(query, &prepared.parameters, &values);
-        self.engine
-            .run(
-                self.plan(query).await?.with_param_values(values)?,
-                Some(self.settings.zone()),
-                ResultTypes::Postgres,
-            )
-            .await
-    }
-
-    pub(super) async fn run_portal(
-        &self,
-        portal: &Portal<Arc<Prepared>>,
-        statement: &Statement,
-    ) -> Result<QueryResponse> {
-        let batches = self.start_portal(portal, statement).await?;
-        let fields = described_fields(portal, &batches.schema())?;
-        Ok(tagged(encode::response(fields, batches), statement))
+        self.start(query, &values, notices).await
     }
 }
 

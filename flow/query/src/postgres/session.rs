@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use async_trait::async_trait;
 use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::{CloseCursor, DiscardObject, Statement};
 use flow_model::Value;
 use futures::future::BoxFuture;
@@ -30,7 +31,7 @@ use super::copy::CopyOut;
 use super::cursors::{Cursors, declaration};
 use super::encode;
 use super::interpreted::{self, Request};
-use super::prepared::Prepared;
+use super::prepared::{Prepared, described_fields};
 use super::retained::Retained;
 use super::settings::{Settings, check_isolation};
 use crate::engine::ResultTypes;
@@ -71,7 +72,7 @@ pub(super) fn returns_rows(statement: &Statement) -> bool {
     )
 }
 
-pub(super) fn tagged(mut response: QueryResponse, statement: &Statement) -> QueryResponse {
+fn tagged(mut response: QueryResponse, statement: &Statement) -> QueryResponse {
     if matches!(statement, Statement::Fetch { .. }) {
         response.set_command_tag("FETCH");
     }
@@ -117,10 +118,12 @@ impl Session {
         self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts a statement that returns rows and has no parameters.
+    /// Starts a statement that returns rows.
     pub(super) async fn start(
         &self,
         mut statement: Statement,
+        parameters: &[ScalarValue],
+        notices: &mut BTreeSet<String>,
     ) -> Result<SendableRecordBatchStream> {
         self.settings.substitute(&mut statement)?;
         match &statement {
@@ -136,7 +139,12 @@ impl Session {
                     )
                     .await
             }
-            _ => self.engine.execute(statement, self.settings.zone()).await,
+            _ => {
+                let zone = Some(self.settings.zone());
+                self.engine
+                    .start(statement, parameters, zone, ResultTypes::Postgres, notices)
+                    .await
+            }
         }
     }
 
@@ -153,52 +161,37 @@ impl Session {
             .constant(text_batch(&[name], &[vec![Value::string(value)]])?)
     }
 
-    /// As [`Self::begin`], with the notices about the tables that the statement reads.
-    fn begin_with_notices<'s>(
-        &'s self,
-        statement: &'s Statement,
-        portal: Option<&'s Portal<Arc<Prepared>>>,
-    ) -> BoxFuture<'s, (BTreeSet<String>, Result<Begun>)> {
-        Box::pin(async move {
-            let copy = CopyOut::of(statement).ok().flatten();
-            let query = copy.as_ref().map_or(statement, |copy| &copy.query);
-            self.engine
-                .with_notices(query, self.begin(statement, portal))
-                .await
-        })
-    }
-
     /// Does the part of a statement's work that needs no client. The simple protocol has no portal.
     fn begin<'s>(
         &'s self,
         statement: &'s Statement,
         portal: Option<&'s Portal<Arc<Prepared>>>,
+        notices: &'s mut BTreeSet<String>,
     ) -> BoxFuture<'s, Result<Begun>> {
         let start = move |query| async move {
             match portal {
-                Some(portal) => self.start_portal(portal, statement).await,
-                None => self.start(query).await,
+                Some(portal) => self.start_portal(portal, statement, notices).await,
+                None => self.start(query, &[], notices).await,
             }
         };
         Box::pin(async move {
-            Ok(
-                if let Some(portal) = portal.filter(|_| returns_rows(statement)) {
-                    Begun::Rows(self.run_portal(portal, statement).await?)
-                } else if returns_rows(statement) {
-                    let batches = self.start(statement.clone()).await?;
-                    let fields = encode::fields(&batches.schema(), &Format::UnifiedText)?;
-                    Begun::Rows(tagged(encode::response(fields, batches), statement))
-                } else if let Some(copy) = CopyOut::of(statement)? {
-                    let batches = start(copy.query.clone()).await?;
-                    Begun::Copy(copy, batches)
-                } else if let Some((declare, query)) = declaration(statement) {
-                    let batches = start(query).await?;
-                    self.cursors().open(declare, batches)?;
-                    Begun::Cursor
-                } else {
-                    Begun::Command
-                },
-            )
+            Ok(if returns_rows(statement) {
+                let batches = start(statement.clone()).await?;
+                let fields = match portal {
+                    Some(portal) => described_fields(portal, &batches.schema())?,
+                    None => encode::fields(&batches.schema(), &Format::UnifiedText)?,
+                };
+                Begun::Rows(tagged(encode::response(fields, batches), statement))
+            } else if let Some(copy) = CopyOut::of(statement)? {
+                let batches = start(copy.query.clone()).await?;
+                Begun::Copy(copy, batches)
+            } else if let Some((declare, query)) = declaration(statement) {
+                let batches = start(query).await?;
+                self.cursors().open(declare, batches)?;
+                Begun::Cursor
+            } else {
+                Begun::Command
+            })
         })
     }
 
@@ -216,7 +209,8 @@ impl Session {
         PgWireError: From<C::Error>,
     {
         check_transaction(client.transaction_status(), Some(statement))?;
-        let (notices, begun) = self.begin_with_notices(statement, portal).await;
+        let mut notices = BTreeSet::new();
+        let begun = self.begin(statement, portal, &mut notices).await;
         for message in notices {
             client.feed(interpreted::notice(&message)).await?;
         }

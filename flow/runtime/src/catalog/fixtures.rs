@@ -58,5 +58,5 @@ pub fn definitions(tables: &BTreeMap<String, String>) -> BTreeMap<String, String
 
 /// Returns the catalog of a cluster without tables.
 pub fn empty_cluster() -> std::sync::Arc<dyn flow_sql::Catalog> {
-    pinned::PinnedCatalog::new(BTreeMap::new())
+    pinned::PinnedCatalog::new(definitions(&BTreeMap::new()))
 }

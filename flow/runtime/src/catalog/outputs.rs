@@ -37,6 +37,8 @@ struct Claimed {
     standalone: BTreeSet<String>,
     /// The topics that the job has had before.
     earlier: BTreeSet<String>,
+    /// The topics that only a worker has taken for those of this job, by their names.
+    presumed: BTreeSet<String>,
     /// The topics whose tables the source no longer captures.
     retired: BTreeSet<String>,
     /// The topics whose states say that an earlier run has set records aside. Any producer can name
@@ -104,7 +106,7 @@ impl Outputs {
         let earlier = slot
             .as_ref()
             .map(|it| &it.state)
-            .or(written.find_map(|it| it.1.state.as_ref()));
+            .or(written.find_map(|it| it.1.state.as_ref().filter(|it| !it.is_stand_in)));
         let caveats = caveats(
             earlier
                 .filter(|_| keeps_results)
@@ -117,11 +119,16 @@ impl Outputs {
         let has_set_aside = |it: &Stored| {
             keeps_results && it.state.as_ref().is_some_and(|it| it.caveats.has_set_aside)
         };
+        let (presumed, earlier) = own
+            .keys()
+            .map(|it| (*it).clone())
+            .partition(|it| all[it].state.as_ref().is_some_and(|it| it.is_stand_in));
         let claimed = slot.insert(Claimed {
             client: Arc::clone(client),
             state: State {
                 writer,
                 run,
+                is_stand_in: false,
                 activity: Activity::Running,
                 at_ms: clock::now_ms(),
                 caveats,
@@ -133,7 +140,8 @@ impl Outputs {
                 .filter(|it| is_standalone(it.1))
                 .map(|it| it.0.clone())
                 .collect(),
-            earlier: own.keys().map(|it| (*it).clone()).collect(),
+            earlier,
+            presumed,
             retired: BTreeSet::new(),
             set_aside_in: own
                 .iter()
@@ -207,7 +215,13 @@ impl Outputs {
                 claimed.earlier.extend(claimed.topics.take(topic));
             }
         }
-        if !changed.is_empty() {
+        let foreign = &(&std::mem::take(&mut claimed.presumed) - current) - &changed;
+        for topic in &foreign {
+            claimed
+                .unwritten
+                .insert(topic.clone(), [entry(STATE, None::<&State>)].into());
+        }
+        if !changed.is_empty() || !foreign.is_empty() {
             claimed.write().await;
         }
     }

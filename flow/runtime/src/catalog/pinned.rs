@@ -38,6 +38,8 @@ pub(crate) struct PinnedCatalog {
     used: Mutex<Definitions>,
     /// Whether there was a question that it could not pass on.
     lacks_cluster: Mutex<bool>,
+    /// Whether it was asked for the rules, and only a cluster can tell whether the job is new.
+    lacks_rules: Mutex<bool>,
 }
 
 impl PinnedCatalog {
@@ -97,6 +99,15 @@ impl PinnedCatalog {
         *lock(&self.lacks_cluster)
     }
 
+    pub(crate) fn lacks_rules(&self) -> bool {
+        *lock(&self.lacks_rules)
+    }
+
+    /// Returns the definitions that give a job the rules of release 0.5.0.
+    pub(crate) fn earlier_rules() -> Definitions {
+        Definitions::from([(RULES.to_owned(), String::new())])
+    }
+
     fn answer(
         &self,
         question: String,
@@ -108,7 +119,11 @@ impl PinnedCatalog {
             .cloned();
         let answer = match (known, &self.live) {
             (Some(known), _) => Some(known),
-            (None, Some(live)) => ask(live)?,
+            (None, Some(live)) => {
+                // Answers without the rules would pass for those of release 0.5.0 after an edit.
+                self.has_exact_rules();
+                ask(live)?
+            }
             (None, None) => {
                 *lock(&self.lacks_cluster) = true;
                 None
@@ -125,6 +140,10 @@ impl Catalog for PinnedCatalog {
     }
 
     fn has_exact_rules(&self) -> bool {
+        if self.stored.is_empty() && self.live.is_none() {
+            *lock(&self.lacks_rules) = true;
+            return false;
+        }
         let is_exact =
             self.stored.is_empty() || self.stored.get(RULES).is_some_and(|it| it == EXACT);
         lock(&self.used).extend(is_exact.then(|| (RULES.to_owned(), EXACT.to_owned())));
@@ -173,5 +192,35 @@ impl Catalog for PinnedCatalog {
         let ask = |live: &LiveCatalog| Ok(Some(live.registry()?.unwrap_or_default()));
         let url = self.answer(REGISTRY.to_owned(), ask)?;
         Ok(url.filter(|url| !url.is_empty()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use flow_model::DataType;
+
+    use super::*;
+    use crate::script::Script;
+
+    #[test]
+    fn a_stored_table_of_constants_keeps_its_rules() {
+        for (stored, average) in [
+            (None, DataType::Int),
+            (Some((REGISTRY, "")), DataType::Int),
+            (Some((RULES, EXACT)), DataType::Decimal(38, 20)),
+        ] {
+            let mut script = Script {
+                file: "t.sql".to_owned(),
+                text: "CREATE TABLE t AS SELECT avg(n) FROM (VALUES (1), (2)) v (n)".to_owned(),
+                zone: "UTC".to_owned(),
+                bundle: Default::default(),
+            };
+            script
+                .bundle
+                .tables
+                .extend(stored.map(|it| (it.0.to_owned(), it.1.to_owned())));
+            let job = script.plan_again("t").unwrap();
+            assert_eq!(job.plan.sinks[0].table.columns[0].data_type, average);
+        }
     }
 }

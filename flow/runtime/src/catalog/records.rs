@@ -24,7 +24,7 @@ const CUT_ATTEMPTS_MAX: usize = 40;
 const CUT_PAUSE: Duration = Duration::from_millis(5);
 
 /// Offsets of a topic by partition.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Extent {
     /// The name of the topic.
     pub topic: Arc<str>,

@@ -15,7 +15,7 @@ use thalweg_client::{Fetched, OffsetAt};
 use super::json_shape::{JsonShape, as_columns};
 use super::lock;
 use super::records::{Extent, Records};
-use super::stored;
+use super::stored::{self, TableStates};
 use super::typed::Newest;
 
 const PARTITIONS_MAX: usize = 8;
@@ -125,6 +125,18 @@ impl Sample {
         topic: &str,
         count: usize,
     ) -> Result<()> {
+        Self::update_with(sample, records, topic, count, None).await
+    }
+
+    /// As [`Self::update`], for a caller that may have just read what is stored with the topic.
+    #[doc(hidden)]
+    pub async fn update_with(
+        sample: &Mutex<Self>,
+        records: &Arc<Records>,
+        topic: &str,
+        count: usize,
+        stored: Option<&TableStates>,
+    ) -> Result<()> {
         let extent = records.extent(topic, OffsetAt::Earliest).await?;
         let earlier = lock(sample).extent.clone();
         let is_same_topic = |earlier: &Extent| earlier.topic_id == extent.topic_id;
@@ -148,7 +160,10 @@ impl Sample {
         {
             lock(sample).learn(&chunk)?;
         }
-        let described = stored::captured(&records.client, topic).await?;
+        let described = match stored {
+            Some(stored) => stored.captured(topic),
+            None => stored::captured(&records.client, topic).await?,
+        };
         let mut sample = lock(sample);
         (sample.extent, sample.newest.described) = (Some(extent), described);
         Ok(())

@@ -180,6 +180,9 @@ pub struct State {
     pub writer: Writer,
     /// Tells one run of that job from the next.
     pub(super) run: u64,
+    /// Whether a worker has stored it for a job that has stored none. It then lacks the caveats.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_stand_in: bool,
     /// What the job is doing.
     pub activity: Activity,
     /// When it was stored.
@@ -248,6 +251,13 @@ impl TableStates {
             states: states.collect(),
             definition,
         })
+    }
+
+    pub(super) fn captured(&self, topic: &str) -> Option<(CapturedTable, i64)> {
+        let definition: Definition = serde_json::from_str(self.definition.as_ref()?).ok()?;
+        Some(definition)
+            .filter(|it| it.is_confined_to(topic))?
+            .captured
     }
 
     /// Returns the job that the definition names as the writer, unless that is retired.

@@ -72,7 +72,23 @@ fn source_type(schema: &Json) -> Option<SourceType> {
         | "time.Interval"
         | "data.Enum"
         | "data.EnumSet" => Some(SourceType::Opaque),
-        _ => source_type(schema.get("items")?),
+        // It also stands for PostgreSQL's `json`, which has no equality of its own.
+        "data.Json" => Some(SourceType::Jsonb),
+        _ => propagated_type(schema).or_else(|| source_type(schema.get("items")?)),
+    }
+}
+
+/// Returns the type that Debezium names for the columns of its `column.propagate.source.type`.
+fn propagated_type(schema: &Json) -> Option<SourceType> {
+    let name = ["parameters", "connect.parameters"]
+        .iter()
+        .find_map(|it| schema[it]["__debezium.source.column.type"].as_str())?;
+    // The name can have a schema and quotes, and that of an array starts with an underscore.
+    match name.rsplit('.').next()?.trim_matches(['"', '_']) {
+        "BPCHAR" | "CHAR" | "NCHAR" => Some(SourceType::Padded(None)),
+        "CITEXT" => Some(SourceType::Caseless),
+        "INET" | "CIDR" => Some(SourceType::Opaque),
+        _ => None,
     }
 }
 
@@ -257,7 +273,15 @@ mod tests {
     fn the_avro_schema_of_debezium_tells_which_texts_are_no_text() {
         let of = |name: &str| json!(["null", {"type": "string", "connect.name": name}]);
         let list = json!({"type": "array", "items": of("io.debezium.data.Enum")});
+        let named = |name: &str| {
+            let parameters = json!({"__debezium.source.column.type": name});
+            json!({"type": "string", "connect.parameters": parameters})
+        };
         let row = json!({"type": "record", "name": "Value", "fields": [
+            {"name": "doc", "type": of("io.debezium.data.Json")},
+            {"name": "code", "type": named("BPCHAR")},
+            {"name": "mail", "type": named(r#""EXTENSIONS"."CITEXT""#)},
+            {"name": "note", "type": named("VARCHAR")},
             {"name": "made", "type": of("io.debezium.time.ZonedTimestamp")},
             {"name": "moods", "type": list},
             {"name": "id", "type": of("io.debezium.data.Uuid")},
@@ -266,7 +290,8 @@ mod tests {
             {"name": "before", "type": ["null", row]},
             {"name": "after", "type": ["null", "Value"]},
         ]});
-        let columns = ["made", "moods", "id"].map(|it| Field::new(it, DataType::String));
+        let columns = ["doc", "code", "mail", "note", "made", "moods", "id"]
+            .map(|it| Field::new(it, DataType::String));
         let table = Table {
             name: "t".to_owned(),
             columns: columns.map(|it| Column::new(it, None)).into(),
@@ -277,7 +302,7 @@ mod tests {
         };
         assert_eq!(
             json!(Newest::default().source_types(&table, &table)),
-            json!({"made": "opaque", "moods": "opaque"})
+            json!({"doc": "jsonb", "code": "bpchar", "mail": "citext", "made": "opaque", "moods": "opaque"})
         );
     }
 }

@@ -1,14 +1,14 @@
-//! Keeps the stored definitions right for the tables that no running job describes.
+//! Keeps the stored definitions and states right for the tables that no running job describes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flow_state::Result;
 use flow_state::names::topic_name;
+use flow_state::{Result, clock};
 use thalweg_client::Client;
-use thalweg_client::tables::{DEFINITION, Entries};
+use thalweg_client::tables::{DEFINITION, Entries, STATE};
 
-use super::stored::{self, Definition, Writer, entry};
+use super::stored::{self, Activity, Definition, State, Writer, entry};
 use crate::state::tables::PublishedTables;
 
 /// Tells the readers of a deleted job's tables that it is gone.
@@ -77,5 +77,74 @@ pub async fn reconcile(client: &Arc<Client>, is_deployed: impl Fn(&str) -> bool)
         }
     }
     client.set_table_entries(&entries).await?;
+    Ok(())
+}
+
+/// Returns the topics of each job of this pool that has stored no state, as one of release 0.5.0.
+/// `sources` has the topics of each source connector, where a final `*` marks a prefix.
+pub async fn unannounced(
+    client: &Client,
+    mut sources: BTreeMap<String, Vec<String>>,
+) -> Result<BTreeMap<String, BTreeSet<String>>> {
+    let mut jobs = BTreeMap::<_, BTreeSet<_>>::new();
+    if !client.stores_tables().await? {
+        return Ok(jobs);
+    }
+    let all = stored::read(client, None).await?;
+    for (topic, stored) in &all {
+        match stored.writer().filter(|it| it.is_local()) {
+            Some(writer) if stored.state.is_some() => _ = sources.remove(&writer.job),
+            Some(writer) => {
+                _ = jobs
+                    .entry(writer.job.clone())
+                    .or_default()
+                    .insert(topic.clone())
+            }
+            None => {}
+        }
+    }
+    if sources.is_empty() {
+        return Ok(jobs);
+    }
+
+    for topic in client.metadata(None, false).await?.topics {
+        let topic = topic.name.map(String::from).unwrap_or_default();
+        let matches = |name: &String| {
+            *name == topic
+                || name
+                    .strip_suffix('*')
+                    .is_some_and(|it| topic.starts_with(it))
+        };
+        if all
+            .get(&topic)
+            .is_none_or(|it| it.definition.is_none() && it.state.is_none())
+            && let Some((job, _)) = sources.iter().rfind(|it| it.1.iter().any(matches))
+        {
+            jobs.entry(job.clone()).or_default().insert(topic);
+        }
+    }
+    Ok(jobs)
+}
+
+/// Stores the state of such a job that does not run, so that the views on its tables get the notice.
+pub async fn stand_in(
+    client: &Client,
+    job: &str,
+    topics: BTreeSet<String>,
+    activity: Activity,
+) -> Result<()> {
+    let state = State {
+        writer: Writer::of(job),
+        is_stand_in: true,
+        activity,
+        at_ms: clock::now_ms(),
+        ..State::default()
+    };
+    let entries = topics
+        .into_iter()
+        .map(|it| (it, [entry(STATE, Some(&state))].into()));
+    client
+        .set_table_entries(&Entries::from_iter(entries))
+        .await?;
     Ok(())
 }

@@ -90,7 +90,7 @@ impl Script {
         };
         let planned = self.plan_quietly(name, &offline, result_table, inspection);
         let has_topics = purpose.is_deployed && planned.as_ref().is_ok_and(result_topics::has_any);
-        if !offline.lacks_cluster() && !has_topics {
+        if !offline.lacks_cluster() && !offline.lacks_rules() && !has_topics {
             return planned.map(|job| self.with_warnings(job));
         }
 
@@ -99,16 +99,23 @@ impl Script {
         let stored = match wait(live.client()) {
             Ok(client) if let Some(text) = savepoint => {
                 let saved = wait(Savepoint::parse(text, &job_name)?.describe(client))?;
-                saved.map(|it| it.manifest.tables).unwrap_or_default()
+                saved.map(|it| it.manifest.tables)
             }
             Ok(client) if !purpose.is_reset => {
                 wait(stored_definitions(client, &job_name, purpose))?
             }
             // The rules decide the types of the results, on which consumers depend.
-            Ok(client) => PinnedCatalog::rules_of(
-                &wait(stored_definitions(client, &job_name, purpose)).unwrap_or_default(),
-            ),
-            Err(_) => Definitions::new(),
+            Ok(client) => wait(stored_definitions(client, &job_name, purpose))
+                .unwrap_or_default()
+                .map(|it| PinnedCatalog::rules_of(&it)),
+            Err(_) => None,
+        };
+        let stored = match stored {
+            // Release 0.5.0 has stored nothing for a script that needs only the rules.
+            Some(it) if it.is_empty() && planned.is_ok() && !offline.lacks_cluster() => {
+                PinnedCatalog::earlier_rules()
+            }
+            other => other.unwrap_or_default(),
         };
         let plan_with = |stored| {
             let catalog = PinnedCatalog::in_cluster(&job_name, stored, Arc::clone(live));
@@ -137,20 +144,21 @@ struct Deployed {
     script: Script,
 }
 
+/// Returns `None` for a new job.
 async fn stored_definitions(
     client: &Arc<Client>,
     job: &str,
     purpose: Purpose,
-) -> Result<Definitions> {
+) -> Result<Option<Definitions>> {
     if crate::job::check_name(job).is_err() {
-        return Ok(Definitions::new());
+        return Ok(None);
     }
     if purpose.is_deployed {
         let jobs = CompactedMap::read(client, TopicPartition::new(jobs_topic(), 0)).await?;
         if let Some(deployed) = jobs.get::<Deployed>(job)? {
-            return Ok(deployed.script.bundle.tables);
+            return Ok(Some(deployed.script.bundle.tables));
         }
     }
     let manifest = changelog::read_manifest(client, job).await?;
-    Ok(manifest.map(|it| it.tables).unwrap_or_default())
+    Ok(manifest.map(|it| it.tables))
 }

@@ -215,6 +215,16 @@ impl Parser {
             .map_or(self.end, |token| token.position)
     }
 
+    /// Returns the name that starts at a position, in lower case unless it is quoted.
+    pub(super) fn folded_name_at(&self, position: Position) -> Option<String> {
+        let at = self.tokens.partition_point(|it| it.position < position);
+        let token = self.tokens.get(at)?;
+        Some(match token.class == Class::Word {
+            true => token.text.to_ascii_lowercase(),
+            false => token.text.clone(),
+        })
+    }
+
     pub(super) fn class(&self, ahead: usize) -> Option<Class> {
         self.tokens.get(self.at + ahead).map(|token| token.class)
     }

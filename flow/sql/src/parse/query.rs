@@ -6,6 +6,8 @@ use super::Parser;
 use crate::ast::{Body, Joined, Name, Order, Query, Select, TableRef, Term, TermKind};
 use crate::{Result, fail};
 
+const RECURSIVE: &str = "a job cannot maintain WITH RECURSIVE; write a join for each level, or use it in the query that reads the view";
+
 impl Parser {
     pub(super) fn is_subquery(&self) -> bool {
         [
@@ -29,33 +31,44 @@ impl Parser {
             let view = |parser: &mut Self| {
                 let (name, columns) = (parser.name()?, parser.names()?);
                 parser.expect("AS")?;
-if parser.is_lenient {
-parser.eat_any(&["MATERIALIZED", "NOT MATERIALIZED"]);
-}
-let query = parser.subquery()?;
+                if parser.is_lenient {
+                    parser.eat_any(&["MATERIALIZED", "NOT MATERIALIZED"]);
+                }
+                let query = parser.subquery()?;
                 parser.locals.push(name.text.clone());
                 Ok((name, columns, *query))
             };
-            if parser.is("WITH RECURSIVE _ AS") || parser.is("WITH RECURSIVE _ (") && !parser.is("_ _ AS") {
-return fail(position, "a job cannot maintain WITH RECURSIVE; write a join for each level, or use it in the query that reads the view");
-}
-let outer_locals = parser.locals.len();
+            if parser.is("WITH RECURSIVE _ AS")
+                || parser.is("WITH RECURSIVE _ (") && !parser.is("_ _ AS")
+            {
+                return fail(position, RECURSIVE);
+            }
+            let outer_locals = parser.locals.len();
             let with = parser
                 .clause("WITH", |parser| parser.list(view))?
                 .unwrap_or_default();
-            let (body, order) = (parser.unions()?, parser.order_by()?);
+            let (mut body, order) = (parser.unions()?, parser.order_by()?);
+            if let Body::Select(select) = &mut body {
+                parser.note_named_aliases(select, &order);
+            }
             if parser.is_lenient {
-parser.eat("LIMIT ALL");
-}
-let mut limit = parser.clause("LIMIT", Self::integer)?;
+                parser.eat("LIMIT ALL");
+            }
+            let mut limit = parser.clause("LIMIT", Self::integer)?;
             let offset = parser.clause("OFFSET", Self::integer)?.unwrap_or(0);
             parser.eat_any(&["ROWS", "ROW"]);
             if parser.eat_any(&["FETCH FIRST", "FETCH NEXT"]).is_some() {
-                limit = Some(if parser.is_lenient && parser.is("_ ONLY") { 1 } else { parser.integer()? });
-parser.expect_any(&["ROWS ONLY", "ROW ONLY"])?;
-} else if parser.is_lenient && limit.is_none() {
-limit = parser.clause("LIMIT", Self::integer)?.or((offset > 0).then_some(u32::MAX as usize));
-}
+                limit = Some(if parser.is_lenient && parser.is("_ ONLY") {
+                    1
+                } else {
+                    parser.integer()?
+                });
+                parser.expect_any(&["ROWS ONLY", "ROW ONLY"])?;
+            } else if parser.is_lenient && limit.is_none() {
+                limit = parser
+                    .clause("LIMIT", Self::integer)?
+                    .or((offset > 0).then_some(u32::MAX as usize));
+            }
             if offset > 0 && limit.is_none() {
                 return fail(parser.position(), "OFFSET needs a LIMIT");
             }
@@ -69,6 +82,21 @@ limit = parser.clause("LIMIT", Self::integer)?.or((offset > 0).then_some(u32::MA
                 position,
             })
         })
+    }
+
+    fn note_named_aliases(&self, select: &mut Select, order: &[Order]) {
+        for term in order.iter().map(|it| &it.term).chain(&select.distinct_on) {
+            let mut aliases = select.items.iter().filter_map(|it| it.1.as_ref());
+            if let TermKind::Name(_) = term.kind
+                && let Some(name) = self.folded_name_at(term.position)
+                && let Some(alias) =
+                    aliases.find(|it| self.folded_name_at(it.position).as_ref() == Some(&name))
+            {
+                select
+                    .named_aliases
+                    .insert(term.position, alias.text.clone());
+            }
+        }
     }
 
     fn unions(&mut self) -> Result<Body> {
@@ -169,7 +197,9 @@ limit = parser.clause("LIMIT", Self::integer)?.or((offset > 0).then_some(u32::MA
                 .clause("WINDOW", |parser| parser.list(window))?
                 .unwrap_or_default(),
             qualify: self.clause("QUALIFY", Self::term)?,
+            named_aliases: Default::default(),
         };
+        self.note_named_aliases(&mut select, &[]);
         hints.apply(&mut select.from)?;
         Ok(Body::Select(Box::new(select)))
     }

@@ -141,6 +141,11 @@ impl Planner<'_> {
                 .transpose()?,
             Vec::new(),
         );
+        if rows.is_some() {
+            definition
+                .source_types
+                .clone_from(&self.cluster.result_types);
+        }
         if let Some(rows) = rows.filter(|_| is_result) {
             self.store_result(name, &mut definition, rows)?;
         }

@@ -7,6 +7,7 @@ use flow_plan::Position;
 
 use super::Planner;
 use super::catalog::Entry;
+use super::standard::CLOCKS;
 use crate::ast::{Name, Object, Statement, TableDefinition};
 use crate::parse::{self, Parser};
 use crate::{
@@ -236,17 +237,24 @@ impl Planner<'_> {
         let parsed = lenient.statement();
         let tables = lenient.tables.iter();
         let mut rules = Vec::from_iter(tables.map(|(name, _)| self.rules_of(name)));
-        // Flink has no materialized views, so one that reads no table means what its query does.
+        // Flink has no tables of the cluster, so one that is made of constants means what its query does.
+        let is_view = parser.is("CREATE") && parser.names_materialized_view();
         if rules.is_empty()
-            && parser.is("CREATE")
-            && parser.names_materialized_view()
+            && (is_view || parsed.as_ref().is_ok_and(|it| self.stores_result(it)))
             && self.cluster.catalog.iter().any(|it| it.has_exact_rules())
         {
-            rules.push(Rules::Query);
+            // Such a table is computed once, so it may store the current time.
+            let is_timed = !is_view && parser.has_name(|it| CLOCKS.contains(&&*it.to_uppercase()));
+            rules.push(if is_timed {
+                Rules::Stream
+            } else {
+                Rules::Query
+            });
         }
         self.cluster.is_read = rules.iter().any(|it| *it != Rules::Flink);
-        self.cluster.has_exact_rules =
-            self.cluster.is_read && self.cluster.catalog.iter().any(|it| it.has_exact_rules());
+        self.cluster.has_exact_rules = self.cluster.is_read
+            && parsed.is_ok()
+            && self.cluster.catalog.iter().any(|it| it.has_exact_rules());
         let rules = rules.into_iter().max();
         let Some(rules) = rules.filter(|it| *it != Rules::Flink) else {
             // The grammar of queries has read further, and Flink's would only stop at one of its

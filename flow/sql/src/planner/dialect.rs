@@ -99,6 +99,16 @@ pub(super) fn returns_rows(term: &Term) -> bool {
     RETURNING_ROWS.contains(&term.function())
 }
 
+/// Returns the members of the row in `(a, b) IS [NOT] NULL`, and whether the test has `NOT`.
+fn tested_members(term: &Term) -> Option<(&[Term], bool)> {
+    match (term.function(), &term.args[..]) {
+        ("IS NULL", [row]) if row.function() == "ROW" => Some((&row.args, false)),
+        // Unlike a `NOT` before the test, this one has no position of its own.
+        ("NOT", [test]) if test.position == term.position => Some((tested_members(test)?.0, true)),
+        _ => None,
+    }
+}
+
 impl Operand {
     fn sql(&self, is_guarded: bool, columns: &mut Vec<Expr>) -> String {
         match &self.form {
@@ -180,6 +190,19 @@ impl Planner<'_> {
 
     /// Resolves a term of a statement that has a dialect.
     pub(super) fn operand(&mut self, scope: &mut Scope, term: &Term) -> Result<Operand> {
+        if let Some((members, is_negated)) = tested_members(term) {
+            let mut tests = vec![super::rewrite::truth(true)];
+            for member in members {
+                let mut test = flow_expr::call("IS NULL", vec![self.resolve(scope, member)?]);
+                if is_negated {
+                    test = test.and_then(|it| flow_expr::call("NOT", vec![it]));
+                }
+                tests.push(test.at(term.position)?);
+            }
+            return flow_expr::call("AND", tests)
+                .map(Operand::from)
+                .at(term.position);
+        }
         let is_plain = match &term.kind {
             TermKind::Call(call) => {
                 let has_clauses = call.over.is_some()
@@ -338,20 +361,22 @@ impl Planner<'_> {
         };
         let is_lossy = exprs
             .iter()
-            .any(|it| matches!(it.data_type, DataType::Time(_)))
-            || term
-                .args
-                .iter()
-                .any(|it| it.function() == "ROW" && name != "ROW" && !CHOOSING.contains(&name));
+            .any(|it| matches!(it.data_type, DataType::Time(_)));
+        // Only the dialect compares rows member by member.
+        let takes_rows = term
+            .args
+            .iter()
+            .any(|it| it.function() == "ROW" && name != "ROW" && !CHOOSING.contains(&name));
         // Only the engine's own functions keep the time attributes that windows need.
         let keeps_time = !self.cluster.is_timeless_job()
             && (exprs.is_empty()
                 || exprs.iter().any(|it| it.data_type.is_timestamp())
                 || !matches!(term.kind, TermKind::Call(_)));
         let prefers_own = is_opaque
-            || keeps_time
-            || !self.cluster.keeps_decimals()
-            || (is_own_operator && !is_lossy);
+            || (!takes_rows
+                && (keeps_time
+                    || !self.cluster.keeps_decimals()
+                    || (is_own_operator && !is_lossy)));
 
         let own = self.apply_own(scope, term, exprs);
         if prefers_own && own.is_ok() {

@@ -298,9 +298,14 @@ error
         let mut merged = Vec::new();
         for name in &using {
             let pair = vec![scope.named(name)?, own.named(name)?];
+            // The shared column has the common type, which decides how it is divided.
+            let [left, right] = [0, 1].map(|side| &pair[side].data_type);
+            let widens = right.is_numeric()
+                && !right.is_integer()
+                && (left.is_integer() || (right.is_approximate() && left != right));
             merged.push((
                 name.text.clone(),
-                if item.kind.keeps(1) {
+                if item.kind.keeps(1) || (widens && self.cluster.is_exact()) {
                     self.implied("COALESCE", pair.clone()).at(name.position)?
                 } else {
                     pair[0].clone()

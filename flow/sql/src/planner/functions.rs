@@ -53,6 +53,9 @@ impl Planner<'_> {
             if args.iter().any(|arg| self.is_unknown(arg)) {
                 return self.call_with_unknown(name, args);
             }
+            if self.cluster.dialect().is_some() {
+                return self.built_in_with_dialect(name, args);
+            }
             return self.built_in(name, args);
         };
         let count = declared.parameters.len();

@@ -1,6 +1,6 @@
 //! Plans the write to a sink table.
 
-use flow_expr::{Expr, source_types};
+use flow_expr::{Expr, source_types, standard};
 use flow_model::{Changelog, DataType, Options, SourceType};
 use flow_plan::{Column, Keyed, Operator, Position, Sink, Table};
 
@@ -57,8 +57,8 @@ impl Planner<'_> {
     }
 
     /// Returns a column of the latest result for a table of the cluster. As in PostgreSQL, a `char(n)`
-    /// loses its blanks on the way.
-    fn inserted(&self, table: &Name, input: usize, at: usize) -> Result<Expr> {
+    /// loses its blanks on the way. A whole `numeric` fits a `BIGINT` of any table.
+    fn inserted(&self, table: &Name, input: usize, at: usize, to: &DataType) -> Result<Expr> {
         let (mut value, name) = (self.column(input, at), &self.node(input).columns[at].name);
         let mut types = self.cluster.result_types.iter();
         if self.cluster.is_exact()
@@ -68,6 +68,14 @@ impl Planner<'_> {
         {
             value.data_type = SourceType::Padded(None).data_type();
             return source_types::text(value).at(table.position);
+        } else if self.cluster.is_exact()
+            && matches!(
+                (&value.data_type, to),
+                (DataType::Decimal(_, 0), DataType::BigInt)
+            )
+        {
+            let checked = standard::cast(value.clone(), to, None).at(table.position)?;
+            return Ok(checked.unwrap_or(value));
         }
         Ok(value)
     }
@@ -129,7 +137,7 @@ impl Planner<'_> {
             let (to, settings) = (&declared.data_type, &self.plan.settings);
             let plain = from.map_or_else(|| null(to), |from| self.column(input, from));
             uncut.extend(flow_expr::assign(plain, to).map(|value| (column.name.clone(), value)));
-            let value = from.map(|from| self.inserted(name, input, from));
+            let value = from.map(|from| self.inserted(name, input, from, to));
             let value = flow_expr::assign(value.transpose()?.unwrap_or_else(|| null(to)), to);
             // Flink casts unless the declared lengths say that the value fits, whatever its real
             // length.

@@ -16,6 +16,7 @@ mod functions;
 mod graph;
 mod group;
 mod grouping_sets;
+mod homonyms;
 mod iceberg;
 mod inherited_order;
 mod insert;

@@ -4,7 +4,7 @@ use flow_model::{DataType, Options};
 
 use super::Planner;
 use super::cluster::Rules;
-use crate::ast::{Name, TableDefinition};
+use crate::ast::{Name, Object, Statement, TableDefinition};
 use crate::catalog::METADATA_COLUMNS;
 use crate::{At, DERIVED_KEY, KEY_COLUMN, OWNS_TOPIC, Result};
 
@@ -49,6 +49,24 @@ impl Planner<'_> {
     /// Whether the cluster stores a table that is made from a query with these options.
     pub(crate) fn is_result_table(&self, definition: &TableDefinition) -> bool {
         self.cluster.catalog.is_some() && definition.options.get("connector").is_none()
+    }
+
+    /// Whether a statement creates such a table.
+    pub(super) fn stores_result(&self, statement: &Statement) -> bool {
+        let Statement::Create {
+            name,
+            object:
+                Object::Table {
+                    definition,
+                    like: None,
+                    query: Some(_),
+                },
+            ..
+        } = statement
+        else {
+            return false;
+        };
+        self.is_result_table(definition) && !self.is_in_iceberg(name) && !self.is_in_hive(name)
     }
 
     /// Gives the table a key and the options for storing `rows`. Those that the statement has
@@ -127,7 +145,6 @@ impl Planner<'_> {
             options.set("value.fields-include", "EXCEPT_KEY");
         }
         table.options = options.iter().chain(table.options.iter()).collect();
-        table.source_types.clone_from(&self.cluster.result_types);
         table.rules = match self.cluster.rules {
             Rules::Flink => Rules::Flink,
             Rules::Query | Rules::Stream => Rules::Query,

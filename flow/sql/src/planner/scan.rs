@@ -1,7 +1,8 @@
 //! Plans the read of a table: its source, watermark and computed columns.
 
 use flow_expr::Expr;
-use flow_model::{Changelog, DataType, Options};
+use flow_expr::standard::WHOLE_NUMBER;
+use flow_model::{Changelog, DataType, Options, Scale, SourceType};
 use flow_plan::{Attribute, Keyed, Node, Operator, Role, Source};
 
 use super::Planner;
@@ -162,7 +163,19 @@ impl Planner<'_> {
                 expr.data_type = source.tagged(&expr.data_type);
             }
         }
-        let mut computed = self.projection(node, items);
+        // The cast below keeps values apart.
+        let unique_keys = self.projection(node, items.clone()).unique_keys;
+        for (name, expr) in items.iter_mut().filter(|_| self.cluster.is_exact()) {
+            let whole = (name.clone(), SourceType::Numeric(Scale::Whole));
+            if definition.source_types.contains(&whole) {
+                *expr = flow_expr::cast(expr.clone(), &WHOLE_NUMBER, None, false)
+                    .at(definition.position)?;
+            }
+        }
+        let mut computed = Node {
+            unique_keys,
+            ..self.projection(node, items)
+        };
         if let Some(time) = definition.watermark.and_then(|(name, _)| {
             computed
                 .columns

@@ -36,7 +36,7 @@ fn unify_columns(
         if planner.cluster.is_exact() {
             planner.align_times(&mut column)?;
             source_types::unify(column.iter_mut().collect())?;
-            numeric::keep_fractions(&mut column)?;
+            numeric::unify(&mut column)?;
         }
         let column = unify(column)?;
         rows.iter_mut()
@@ -106,13 +106,22 @@ impl Planner<'_> {
             _ => &[],
         };
         for term in query.order.iter().map(|it| &it.term).chain(distinct_on) {
-            columns.push(match result_column(&items[..width], term) {
-                Some(column) => column,
-                None => {
-                    let expr = self.bind(&mut scope, term)?;
-                    self.place(scope.rows(query.position)?, &mut items, expr)
+            let alias = match &query.body {
+                Body::Select(select) if self.cluster.is_exact() => {
+                    select.named_aliases.get(&term.position)
                 }
-            });
+                _ => None,
+            };
+            let aliased = || items[..width].iter().position(|it| Some(&it.0) == alias);
+            columns.push(
+                match result_column(&items[..width], term).or_else(aliased) {
+                    Some(column) => column,
+                    None => {
+                        let expr = self.bind(&mut scope, term)?;
+                        self.place(scope.rows(query.position)?, &mut items, expr)
+                    }
+                },
+            );
         }
         self.with.truncate(views);
         let rows = scope.rows(query.position)?;
@@ -365,6 +374,18 @@ impl Planner<'_> {
     }
 
     pub(super) fn union(&mut self, inputs: &[usize]) -> Result<usize, String> {
+        // PostgreSQL unites from the left, so a number can become a `real` before it becomes a double.
+        let has_real = |it: &usize| {
+            self.node(*it)
+                .columns
+                .iter()
+                .any(|it| it.data_type == DataType::Float)
+        };
+        if self.cluster.is_exact() && inputs.len() > 2 && inputs.iter().any(has_real) {
+            return inputs[1..]
+                .iter()
+                .try_fold(inputs[0], |left, right| self.union(&[left, *right]));
+        }
         self.note_scales_of_union(inputs);
         let rows = unify_columns(
             inputs

@@ -5,7 +5,7 @@ use flow_model::{DataType, Value};
 
 use crate::ast::{OTHER_CAST, Term, TermKind, VERBATIM};
 
-const DIGESTS: [&str; 4] = ["SHA224", "SHA256", "SHA384", "SHA512"];
+pub(super) const DIGESTS: [&str; 4] = ["SHA224", "SHA256", "SHA384", "SHA512"];
 
 /// Replaces the placeholders of a template.
 pub(super) fn fill(template: &str, args: &[String]) -> String {
@@ -51,9 +51,9 @@ pub(super) fn operation(term: &Term) -> Option<(&str, &[Term], String)> {
         (TermKind::Literal(_), _, 1) | (_, VERBATIM, _) => {
             Some((VERBATIM, &[], format!("({})", term.text_at(0))))
         }
-        // These digests are Flink's, which are hexadecimal text.
+        // The digest of a text is Flink's, which is hexadecimal text.
         (_, "ENCODE", 2) if DIGESTS.contains(&args[0].function()) => {
-            Some((name, args, "encode(decode({0}, 'hex'), {1})".to_owned()))
+            Some((name, args, "encode(dialect_digest({0}), {1})".to_owned()))
         }
         (TermKind::Call(_), ..) => Some((name, args, template(name, args.len(), term.text_at(0)))),
         _ => None,

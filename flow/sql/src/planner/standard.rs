@@ -2,7 +2,7 @@
 //! and a query give the same results. If that is not possible, it reports the cause.
 
 use flow_expr::{Expr, numeric, source_types, standard};
-use flow_model::{DataType, SourceType};
+use flow_model::{DataType, Scale, SourceType};
 use flow_plan::{Aggregate, Reducer};
 
 use super::Planner;
@@ -10,7 +10,7 @@ use super::cluster::Rules;
 use crate::ast::{Declared, Object, Select, Statement, Term, TermKind};
 use crate::parse::is_only_in_streams;
 
-const CLOCKS: [&str; 4] = ["NOW", "CURRENT_TIMESTAMP", "CURRENT_DATE", "LOCALTIMESTAMP"];
+pub(super) const CLOCKS: [&str; 4] = ["NOW", "CURRENT_TIMESTAMP", "CURRENT_DATE", "LOCALTIMESTAMP"];
 
 fn types_of(args: &[Expr]) -> String {
     Vec::from_iter(args.iter().map(|arg| arg.data_type.to_string())).join(", ")
@@ -104,7 +104,12 @@ impl Planner<'_> {
     pub(super) fn implied(&self, name: &str, mut args: Vec<Expr>) -> Result<Expr, String> {
         self.align_times(&mut args)?;
         if self.cluster.is_exact() && name == "COALESCE" {
-            numeric::keep_fractions(&mut args)?;
+            numeric::unify(&mut args)?;
+        } else if self.cluster.is_exact()
+            && args.iter().any(|it| it.data_type.is_approximate())
+            && let Some(test) = standard::call(name, args.clone())?
+        {
+            return Ok(test);
         }
         source_types::call(name, args, &flow_expr::call)
     }
@@ -165,7 +170,10 @@ impl Planner<'_> {
         }
         match (reducer, &mut *args) {
             _ if self.cluster.rules == Rules::Flink => {}
-            (R::Sum, [value]) if value.data_type == DataType::BigInt => {
+            (R::Sum, [value])
+                if value.data_type == DataType::BigInt
+                    || (value.data_type == standard::WHOLE_NUMBER && self.cluster.is_exact()) =>
+            {
                 convert(value, &standard::WHOLE_NUMBER)?;
                 return Ok(Some(standard::WHOLE_NUMBER));
             }
@@ -185,7 +193,19 @@ impl Planner<'_> {
             (R::Sum | R::Avg, [value]) if let Some(source) = SourceType::of(&value.data_type) => {
                 return Err(source.refusal(name));
             }
-            (R::Lag | R::Lead, [value, _, default]) => source_types::unify(vec![value, default])?,
+            (R::Lag | R::Lead, [value, _, default]) => {
+                let mut both = [value.clone(), default.clone()];
+                source_types::unify(both.iter_mut().collect())?;
+                if self.cluster.is_exact() {
+                    numeric::unify(&mut both)?;
+                    if let Some(common) =
+                        flow_expr::common_type(&both[0].data_type, &both[1].data_type)
+                    {
+                        convert(&mut both[0], &common)?;
+                    }
+                }
+                [*value, *default] = both;
+            }
             (R::Min | R::Max, [value]) => {
                 self.check_order_of(&value.data_type)?;
                 if !self.cluster.is_exact() || self.cluster.rules == Rules::Stream {
@@ -215,9 +235,10 @@ impl Planner<'_> {
     pub(super) fn aggregate_result(&self, call: &Aggregate, column: usize) -> Result<Expr, String> {
         let result = Expr::column(column, call.data_type.clone());
         match (call.reducer, &call.data_type) {
-            (Reducer::Sum | Reducer::Avg, DataType::Decimal(38, _)) if self.cluster.is_exact() => {
-                numeric::in_range(result)
-            }
+            (
+                Reducer::Sum | Reducer::Avg,
+                DataType::Decimal(38, _) | DataType::Float | DataType::Double,
+            ) if self.cluster.is_exact() => numeric::in_range(result),
             _ => Ok(source_types::unranked(result)),
         }
     }
@@ -245,7 +266,7 @@ impl Planner<'_> {
     }
 
     /// Turns sums of integers, and what was computed from them, into BIGINT, as a query returns
-    /// them. Values of source types become text.
+    /// them. Values of source types become text. Both keep their meaning for the readers of a table.
     pub(super) fn with_result_types(&mut self, input: usize) -> Result<usize, String> {
         let is_whole = |it: &Expr| matches!(it.data_type, DataType::Decimal(31..=37, 0));
         let mut items = self.identity(input);
@@ -255,6 +276,9 @@ impl Planner<'_> {
             if let Some(source) = SourceType::within(&expr.data_type) {
                 self.cluster.result_types.push((name.clone(), source));
                 expr.data_type = SourceType::untagged(&expr.data_type);
+            } else if is_whole(expr) && is_stored {
+                let whole = SourceType::Numeric(Scale::Whole);
+                self.cluster.result_types.push((name.clone(), whole));
             } else if expr.data_type == DataType::Null && is_stored && !self.is_unknown(expr) {
                 expr.data_type = DataType::String;
             }

@@ -12,5 +12,6 @@ pub(crate) mod registry;
 mod reporter;
 pub(crate) mod requests;
 mod standby;
+mod upkeep;
 pub(crate) mod view;
 pub(crate) mod worker;

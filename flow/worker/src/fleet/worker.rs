@@ -8,14 +8,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use flow_runtime::catalog::stored::Caveats;
-use flow_runtime::catalog::upkeep;
 use flow_runtime::change::UpgradeStatus;
 use flow_runtime::job::{Environment, JobStatus, OperatorLog, Phase, check_name};
 use flow_runtime::runner::{RunningJob, remove_drafts};
 use flow_runtime::state::compacted::CompactedMap;
 use flow_state::names::{jobs_topic, pool};
 use flow_state::{Error, LocalStore, Result, clock, directory};
-use thalweg_client::{Client, ClientError, GroupConfig, MemberState, Membership};
+use thalweg_client::{ClientError, GroupConfig, MemberState, Membership};
 use thalweg_model::ErrorCode;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
@@ -29,6 +28,7 @@ use super::registry::{Deployment, REPORT_INTERVAL, Registry, Report};
 use super::reporter::{self, Update};
 use super::requests;
 use super::standby::Standby;
+use super::upkeep::keep_tables;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 const TICK: Duration = Duration::from_millis(100);
@@ -36,8 +36,6 @@ const IDLE_TICK: Duration = Duration::from_millis(500);
 /// The pause before a failed job runs again. By then a worker that was fenced has learned that the
 /// job is no longer its own.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
-/// How often the tables without a running job are checked.
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// Reports that wait for the brokers. When the queue is full, a job is reported later.
 const REPORTS_MAX: usize = 256;
 
@@ -200,20 +198,6 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
     let _ = timeout(REPORT_INTERVAL, reporter).await;
     membership.leave().await;
     result
-}
-
-/// Keeps the definitions of the pool's tables stored with their topics.
-async fn keep_tables(client: Arc<Client>, deployments: watch::Receiver<Deployments>) {
-    if let Err(error) = Registry::new(Arc::clone(&client)).limit_reports().await {
-        tracing::debug!("cannot limit the age of reports: {error}");
-    }
-    loop {
-        let is_deployed = |job: &str| deployments.borrow().contains_key(job);
-        if let Err(error) = upkeep::reconcile(&client, is_deployed).await {
-            tracing::debug!("cannot check the definitions of tables: {error}");
-        }
-        sleep(UPKEEP_INTERVAL).await;
-    }
 }
 
 /// Follows the jobs topic through outages.

@@ -1,15 +1,14 @@
 //! The tables of a cluster, as the engine for queries opens them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use flow_kafka::table::{lacks_servers, registry};
 use flow_plan::Plan;
-use flow_query::{Catalog, Moment, RecordBatch, Table, TableName, View, ViewKind, ViewText};
+use flow_query::{Catalog, RecordBatch, Table, TableName, View, ViewKind, ViewText};
 use flow_runtime::catalog::records::Records;
-use flow_runtime::catalog::stored::TableStates;
 use flow_runtime::catalog::{self, JobTableEntry, Rights, TOPICS_SCHEMA, is_internal, lock};
 use flow_runtime::retention::{Losses, expired_inputs};
 use flow_sql::TYPED_SCHEMA;
@@ -20,34 +19,22 @@ use thalweg_client::OffsetAt;
 use thalweg_model::acl::Operation;
 use tokio::sync::OnceCell;
 
-use super::checked_table::{CheckedTable, SeenStates};
 use super::definitions;
 use super::job_states::JobStates;
 use super::job_table::JobTable;
-use super::notices::{Chain, NOTICE_TIMEOUT, RecentReports, states_after_backfill};
+use super::listing::{Entry, Listing};
+use super::notices::{Chain, NOTICE_TIMEOUT, RecentReports, Reported, states_after_backfill};
 use super::permissions::{allows, require_read};
+use super::reading::Reading;
 use super::row_store::LazyStore;
-use super::topic_table::{Learned, TopicTable};
+use super::topic_table::TopicTable;
 use super::turns::Turns;
 
 /// How long queries may miss that a job has changed its tables.
 const LISTING_AGE_MAX: Duration = Duration::from_secs(1);
-
-/// A topic or a job's table, with what queries have cached of it.
-#[derive(Clone)]
-enum Entry {
-    Topic(Arc<Learned>),
-    Job(Box<JobTableEntry>, Arc<OnceCell<Arc<JobTable>>>),
-}
-
-/// The cached list of a cluster's tables.
-#[derive(Default)]
-struct Listing {
-    entries: BTreeMap<TableName, Entry>,
-    read_at: Option<Instant>,
-    /// A list that was requested before this time may lack a change.
-    expired_at: Option<Instant>,
-}
+/// A table whose stored definition and state are unchanged needs no new list. So long may its queries
+/// miss that another process has given a second table the same name.
+const NAMES_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// Connects at its first use.
 pub(super) struct ClusterCatalog {
@@ -58,8 +45,7 @@ pub(super) struct ClusterCatalog {
     records: OnceCell<Arc<Records>>,
     store: Arc<LazyStore>,
     listing: Mutex<Listing>,
-    seen: Arc<SeenStates>,
-    reports: RecentReports,
+    reports: Arc<RecentReports>,
     /// The worker's own catalog, whose reports tell a user without a right on them of a lost worker.
     of_worker: Option<Arc<Self>>,
     pub(super) turns: Arc<Turns>,
@@ -77,8 +63,7 @@ impl ClusterCatalog {
             records: OnceCell::new(),
             store: LazyStore::new(store_bytes),
             listing: Mutex::default(),
-            seen: Arc::default(),
-            reports: RecentReports::default(),
+            reports: Arc::default(),
             of_worker: None,
             turns: Arc::default(),
             losses: Losses::default(),
@@ -100,16 +85,27 @@ impl ClusterCatalog {
 
     /// Makes the next query see what a statement has changed.
     pub(super) fn expire(&self) {
-        let mut listing = lock(&self.listing);
-        (listing.read_at, listing.expired_at) = (None, Some(clock::now()));
+        lock(&self.listing).expire();
         self.reports.expire();
     }
 
-    /// A table with a new state may have a new definition, without which its records would be misread.
-    fn expire_at_new_state(&self) {
-        if self.seen.take_change() {
-            self.expire();
+    /// Reads the states of a topic for one query, which may wait for a backfill.
+    async fn begin_reading(&self, topic: &str) -> Result<Arc<Reading>> {
+        let records = self.records().await?;
+        let told = states_after_backfill(&records.client, topic).await;
+        let told = told.map(Arc::new).map_err(|it| it.to_string());
+        if told
+            .as_ref()
+            .is_ok_and(|it| lock(&self.listing).note_states(topic, it))
+        {
+            self.reports.expire();
         }
+        Ok(Reading::new(records, topic, Some(told)))
+    }
+
+    async fn may_read(&self, reading: &Reading) -> Result<bool> {
+        Ok(!self.checks_rights
+            || allows(&reading.records.client, Operation::Read, &reading.topic).await?)
     }
 
     async fn was_never_written(&self, topic: &str) -> bool {
@@ -128,49 +124,13 @@ impl ClusterCatalog {
     async fn notices_of_topic(
         &self,
         rights: Option<&Rights>,
-        topic: &str,
+        reading: &Reading,
         table: &str,
         is_table: bool,
-        moment: Moment,
     ) -> Result<Vec<String>> {
-        let client = &self.records().await?.client;
-        let seen = self
-            .seen
-            .get(topic)
-            .filter(|it| moment == Moment::After && it.states.contains_key(topic));
-        // The scans of a table that has a state check it themselves, and note what they have found.
-        let is_plain = |it: &Arc<TableStates>| it.states.values().all(|it| it.caveats.is_empty());
-        if seen.as_ref().is_some_and(is_plain)
-            || rights.is_some_and(|it| !it.topics.contains(topic))
-            || (self.checks_rights && !allows(client, Operation::Read, topic).await?)
-        {
-            return Ok(Vec::new());
-        }
-        let writers =
-            Vec::from_iter(
-                lock(&self.listing)
-                    .entries
-                    .values()
-                    .filter_map(|entry| match entry {
-                        Entry::Job(it, _)
-                            if !it.is_standalone && it.published.topic() == Some(topic) =>
-                        {
-                            Some(it.job.clone())
-                        }
-                        Entry::Job(..) | Entry::Topic(_) => None,
-                    }),
-            );
-        let stored = match (seen, moment) {
-            (Some(seen), _) => seen,
-            (None, Moment::After) => Arc::new(TableStates::read(client, topic).await?),
-            (None, Moment::Before) => {
-                let stored = Arc::new(states_after_backfill(client, topic).await?);
-                self.seen.set(topic, &stored);
-                self.expire_at_new_state();
-                stored
-            }
-        };
-        let mut chain = Chain::new(topic, &stored, &writers, rights);
+        let topic = reading.topic.as_str();
+        let stored = reading.told.clone().transpose()?.unwrap_or_default();
+        let mut chain = Chain::new(topic, &stored, lock(&self.listing).writers(topic), rights);
         if let Some(worker) = &self.of_worker {
             chain.identify(&worker.records().await?.client).await?;
         }
@@ -178,39 +138,31 @@ impl ClusterCatalog {
         if !chain.has_writer() && !is_table && !may_await_job {
             return Ok(Vec::new());
         }
-        let mut reports = self.reports.get(client, !chain.is_stored).await;
+        let (mut recent, mut client) = (&self.reports, Arc::clone(&reading.records.client));
+        let mut reports = recent.get(&client, !chain.is_stored).await;
         let shows_causes =
             reports.is_some() && rights.is_none_or(|it| it.topics.contains(status_topic()));
         if let Some(worker) = self.of_worker.as_ref().filter(|_| reports.is_none()) {
-            reports = worker
-                .reports
-                .get(&worker.records().await?.client, !chain.is_stored)
-                .await;
+            (recent, client) = (&worker.reports, Arc::clone(&worker.records().await?.client));
+            reports = recent.get(&client, !chain.is_stored).await;
         }
         let pending = reports.as_deref().filter(|_| may_await_job);
         if let Some(job) = pending.and_then(|it| it.creator_of(topic)) {
             chain.expect(job);
         }
-        Ok(chain.notices(table, reports.as_deref(), shows_causes))
-    }
-
-    /// As [`Self::notices_of_topic`]. A table whose state is unknown must not pass for current.
-    async fn notices_or_doubt(
-        &self,
-        rights: Option<&Rights>,
-        topic: &str,
-        table: &str,
-        is_table: bool,
-        moment: Moment,
-    ) -> Vec<String> {
-        let notices = self
-            .notices_of_topic(rights, topic, table, is_table, moment)
-            .await;
-        notices.unwrap_or_else(|error| {
-            vec![format!(
-                "cannot find out whether table `{table}` is current: {error}"
-            )]
-        })
+        let notices = chain.notices(table, reports.as_deref(), shows_causes);
+        if let Some(pool) = reports
+            .as_deref()
+            .filter(|_| !chain.is_stored && chain.has_writer())
+        {
+            reading.reported.get_or_init(|| Reported {
+                reports: Arc::clone(recent),
+                client,
+                told: chain.defects(pool),
+                chain,
+            });
+        }
+        Ok(notices)
     }
 
     async fn loss_of_topic(&self, topic: &str) -> Option<String> {
@@ -227,64 +179,38 @@ impl ClusterCatalog {
         notice
     }
 
-    /// Returns the entry of a table as a statement names it.
-    fn entry(&self, name: &TableName) -> Option<Entry> {
-        let mut listed = name.clone();
-        if name.is_topic {
-            TOPICS_SCHEMA.clone_into(&mut listed.schema);
-        }
-        lock(&self.listing).entries.get(&listed).cloned()
-    }
-
-    /// Returns the notice for a table whose first records have expired. A topic of events has none.
-    async fn loss_of_table(&self, rights: Option<&Rights>, name: &TableName) -> Option<String> {
-        match self.entry(name)? {
-            Entry::Job(table, _) => {
-                let published = &table.published;
-                let is_table = published.owns_topic() || published.has_changes();
-                self.loss_of_topic(published.topic().filter(|_| is_table)?)
-                    .await
-            }
-            Entry::Topic(_) if name.schema == TOPICS_SCHEMA => None,
-            Entry::Topic(learned) => {
-                let (topic, records) = (&name.name, self.records().await.ok()?);
-                let notice = self.loss_of_topic(topic).await?;
-                let table = TopicTable::open(
-                    records,
-                    &self.cluster,
-                    topic,
-                    Arc::clone(&learned),
-                    rights,
-                    &self.store,
-                );
-                let table = table.await.ok()?;
-                // A table without any record left has no columns.
-                let is_gone = name.schema == TYPED_SCHEMA && table.typed().is_none();
-                (learned.has_changes() || is_gone).then_some(notice)
-            }
-        }
-    }
-
+    /// Returns the notices about a table that a statement names in this schema, which tells whether it
+    /// reads a topic's records or its rows.
     async fn notices_of_table(
         &self,
         rights: Option<&Rights>,
-        name: &TableName,
-        moment: Moment,
+        schema: &str,
+        name: &str,
+        found: &Found,
     ) -> Vec<String> {
-        let (topic, has_changes) = match self.entry(name) {
-            Some(Entry::Job(table, _)) => (
-                table.published.topic().unwrap_or_default().to_owned(),
+        let (reading, opened) = (&found.reading, found.opened.get());
+        if opened.is_none() && !self.may_read(reading).await.unwrap_or(false) {
+            return Vec::new();
+        }
+        let (is_table, needs_all_records) = match &found.entry {
+            Entry::Job(it, _) => (
                 false,
+                it.published.owns_topic() || it.published.has_changes(),
             ),
-            Some(Entry::Topic(learned)) => (name.name.clone(), learned.has_changes()),
-            None => (name.name.clone(), false),
+            Entry::Topic(_) if schema == TOPICS_SCHEMA => (false, false),
+            Entry::Topic(learned) => {
+                let (is_typed, has_changes) = (schema == TYPED_SCHEMA, learned.has_changes());
+                // A table without any record left has no columns.
+                let is_gone = is_typed && opened.is_some_and(|it| it.typed().is_none());
+                (is_typed || has_changes, is_gone || has_changes)
+            }
         };
-        let is_table = name.schema == TYPED_SCHEMA || (has_changes && name.schema != TOPICS_SCHEMA);
-        let mut notices = self
-            .notices_or_doubt(rights, &topic, &name.name, is_table, moment)
-            .await;
-        let loss = tokio::time::timeout(NOTICE_TIMEOUT, self.loss_of_table(rights, name));
-        notices.extend(loss.await.ok().flatten());
+        let notices = self.notices_of_topic(rights, reading, name, is_table).await;
+        let mut notices = notices.unwrap_or_else(|error| doubt(name, &error));
+        if needs_all_records {
+            let loss = tokio::time::timeout(NOTICE_TIMEOUT, self.loss_of_topic(&reading.topic));
+            notices.extend(loss.await.ok().flatten());
+        }
         notices
     }
 
@@ -304,11 +230,17 @@ impl ClusterCatalog {
             return Vec::new();
         }
         let mut notices = Vec::new();
-        for topic in std::collections::BTreeSet::from_iter(topics) {
-            notices.extend(
-                self.notices_or_doubt(rights, topic, topic, false, Moment::Before)
-                    .await,
-            );
+        for topic in BTreeSet::from_iter(topics) {
+            let of_topic = async {
+                let reading = self.begin_reading(topic).await?;
+                if rights.is_some_and(|it| !it.topics.contains(topic))
+                    || !self.may_read(&reading).await?
+                {
+                    return Ok(Vec::new());
+                }
+                self.notices_of_topic(rights, &reading, topic, false).await
+            };
+            notices.extend(of_topic.await.unwrap_or_else(|error| doubt(topic, &error)));
         }
         if let Ok(records) = self.records().await {
             notices.extend(expired_inputs(plan, &records.client, &self.cluster).await);
@@ -326,43 +258,12 @@ impl ClusterCatalog {
         self.records.get_or_try_init(connect).await.cloned()
     }
 
-    async fn refresh(&self) -> Result<()> {
-        let started = clock::now();
-        let (topics, tables) = catalog::readable(&self.records().await?.client).await?;
-        self.seen.retain(&topics.iter().collect());
-        let topics = topics.into_iter().map(|name| {
-            let schema = TOPICS_SCHEMA.to_owned();
-            let name = TableName {
-                is_topic: true,
-                schema,
-                name,
-            };
-            (name, Entry::Topic(Arc::default()))
-        });
-        let tables = tables.into_iter().map(|table| {
-            let (schema, name) = (table.job.clone(), table.name.clone());
-            let name = TableName {
-                is_topic: false,
-                schema,
-                name,
-            };
-            (name, Entry::Job(Box::new(table), Arc::default()))
-        });
-        let mut entries = BTreeMap::from_iter(topics.chain(tables));
-
-        let mut listing = lock(&self.listing);
-        for (name, entry) in &mut entries {
-            match (listing.entries.remove(name), &*entry) {
-                (Some(Entry::Job(old, _)), Entry::Job(new, _)) if old != *new => {}
-                (Some(unchanged), _) => *entry = unchanged,
-                (None, _) => {}
-            }
+    async fn refresh(&self, age_max: Duration) -> Result<()> {
+        if !lock(&self.listing).is_recent(age_max) {
+            let requested = clock::now();
+            let (topics, tables) = catalog::readable(&self.records().await?.client).await?;
+            lock(&self.listing).replace(requested, topics, tables);
         }
-        listing.entries = entries;
-        listing.read_at = listing
-            .expired_at
-            .is_none_or(|at| at < started)
-            .then(clock::now);
         Ok(())
     }
 
@@ -394,34 +295,81 @@ impl ClusterCatalog {
         }
         Ok(Arc::new(table))
     }
+
+    /// Opens a table for its columns. Only the tables of a [`QueryCatalog`] can be scanned.
+    async fn describe(
+        &self,
+        table: &TableName,
+        rights: Option<&Rights>,
+    ) -> flow_query::Result<Arc<dyn Table>> {
+        let (entry, name) = (lock(&self.listing).get(table, rights).cloned(), &table.name);
+        let entry = entry.ok_or_else(|| Error::from(format!("table `{name}` was deleted")))?;
+        let reading = Reading::new(self.records().await?, entry.topic(table), None);
+        self.open_entry(name, entry, reading, rights).await
+    }
+
+    async fn open_entry(
+        &self,
+        name: &str,
+        entry: Entry,
+        reading: Arc<Reading>,
+        rights: Option<&Rights>,
+    ) -> flow_query::Result<Arc<dyn Table>> {
+        if self.checks_rights {
+            require_read(&reading.records.client, &reading.topic).await?;
+        }
+        match entry {
+            Entry::Topic(learned) => {
+                let table = TopicTable::open(reading, &self.cluster, learned, rights, &self.store);
+                Ok(Arc::new(table.await.map_err(|error| error.in_table(name))?))
+            }
+            Entry::Job(entry, _) if let Some(view) = entry.view.clone() => {
+                let view = view.map_err(|cause| {
+                    flow_query::Error::denied(format!("table `{name}`: {cause}"))
+                })?;
+                let columns = view.table.to_table(name).map_err(Error::from)?.columns;
+                let fields = columns.iter().map(flow_plan::Column::field).collect();
+                Ok(Arc::new(View {
+                    query: view.query,
+                    fields,
+                    picked: view.picked,
+                    known: view.known,
+                }))
+            }
+            Entry::Job(entry, opened) => {
+                let table = opened.get_or_try_init(|| self.job_table(&entry)).await;
+                let table = table.map_err(|error| error.in_table(name))?;
+                Ok(table.for_query(reading))
+            }
+        }
+    }
+}
+
+/// Returns the notice for a table whose state is unknown, which must not pass for current.
+fn doubt(table: &str, cause: &Error) -> Vec<String> {
+    vec![format!(
+        "cannot find out whether table `{table}` is current: {cause}"
+    )]
 }
 
 #[async_trait]
 impl Catalog for ClusterCatalog {
     async fn list(&self, may_be_stale: bool) -> flow_query::Result<Vec<TableName>> {
-        self.expire_at_new_state();
-        let read_at = lock(&self.listing).read_at;
-        if !may_be_stale || read_at.is_none_or(|at| at.elapsed() > LISTING_AGE_MAX) {
-            self.refresh().await?;
-        }
+        let age_max = if may_be_stale {
+            LISTING_AGE_MAX
+        } else {
+            Duration::ZERO
+        };
+        self.refresh(age_max).await?;
         Ok(lock(&self.listing).entries.keys().cloned().collect())
     }
 
     async fn open(&self, table: &TableName) -> flow_query::Result<Arc<dyn Table>> {
-        let entry = lock(&self.listing).entries.get(table).cloned();
-        if self.checks_rights {
-            let topic = match &entry {
-                Some(Entry::Job(job, _)) => job.published.topic(),
-                Some(Entry::Topic(_)) | None => None,
-            };
-            let records = self.records().await?;
-            require_read(&records.client, topic.unwrap_or(&table.name)).await?;
-        }
-        self.open_entry(&table.name, entry, None).await
+        self.describe(table, None).await
     }
 
-    async fn notices(&self, table: &TableName, moment: Moment) -> Vec<String> {
-        self.notices_of_table(None, table, moment).await
+    fn for_query(self: Arc<Self>) -> Option<Arc<dyn Catalog>> {
+        Some(Arc::new(QueryCatalog::new(self, None)))
     }
 
     async fn views(&self) -> BTreeMap<TableName, ViewText> {
@@ -447,13 +395,6 @@ impl Catalog for ClusterCatalog {
         views
     }
 
-    fn inputs(&self, table: &TableName) -> Vec<(String, String)> {
-        match lock(&self.listing).entries.get(table) {
-            Some(Entry::Job(it, _)) if let Some(Ok(view)) = &it.view => view.inputs.clone(),
-            Some(Entry::Job(..) | Entry::Topic(_)) | None => Vec::new(),
-        }
-    }
-
     async fn jobs(&self) -> flow_query::Result<RecordBatch> {
         let client = &self.records().await?.client;
         JobStates::read(client, None)
@@ -467,13 +408,8 @@ impl Catalog for ClusterCatalog {
 pub(super) struct Restricted(pub(super) Arc<ClusterCatalog>, pub(super) Arc<Rights>);
 
 impl Restricted {
-    fn entry(&self, table: &TableName) -> Option<Entry> {
-        let listing = lock(&self.0.listing);
-        let is_readable = |entry: &&Entry| match entry {
-            Entry::Topic(_) => self.1.topics.contains(&table.name),
-            Entry::Job(entry, _) => self.1.allow(entry),
-        };
-        listing.entries.get(table).filter(is_readable).cloned()
+    fn allows(&self, table: &TableName) -> bool {
+        lock(&self.0.listing).get(table, Some(&self.1)).is_some()
     }
 }
 
@@ -481,17 +417,17 @@ impl Restricted {
 impl Catalog for Restricted {
     async fn list(&self, may_be_stale: bool) -> flow_query::Result<Vec<TableName>> {
         let mut tables = self.0.list(may_be_stale).await?;
-        tables.retain(|table| self.entry(table).is_some());
+        tables.retain(|table| self.allows(table));
         Ok(tables)
     }
 
     async fn open(&self, table: &TableName) -> flow_query::Result<Arc<dyn Table>> {
-        let entry = self.entry(table);
-        self.0.open_entry(&table.name, entry, Some(&self.1)).await
+        self.0.describe(table, Some(&self.1)).await
     }
 
-    async fn notices(&self, table: &TableName, moment: Moment) -> Vec<String> {
-        self.0.notices_of_table(Some(&self.1), table, moment).await
+    fn for_query(self: Arc<Self>) -> Option<Arc<dyn Catalog>> {
+        let rights = Some(Arc::clone(&self.1));
+        Some(Arc::new(QueryCatalog::new(Arc::clone(&self.0), rights)))
     }
 
     async fn views(&self) -> BTreeMap<TableName, ViewText> {
@@ -500,13 +436,9 @@ impl Catalog for Restricted {
         views.retain(|table, view| {
             view.text
                 .take_if(|_| hides_scripts && view.kind != ViewKind::Plain);
-            self.entry(table).is_some()
+            self.allows(table)
         });
         views
-    }
-
-    fn inputs(&self, table: &TableName) -> Vec<(String, String)> {
-        self.0.inputs(table)
     }
 
     async fn jobs(&self) -> flow_query::Result<RecordBatch> {
@@ -520,50 +452,136 @@ impl Catalog for Restricted {
     }
 }
 
-impl ClusterCatalog {
-    async fn open_entry(
+/// A table that a query names.
+struct Found {
+    entry: Entry,
+    reading: Arc<Reading>,
+    opened: OnceCell<Arc<dyn Table>>,
+}
+
+/// The tables as one attempt at a query sees them. It reads the states of each once, and opens it once.
+struct QueryCatalog {
+    shared: Arc<ClusterCatalog>,
+    /// What a user of the console may read.
+    rights: Option<Arc<Rights>>,
+    readings: Mutex<BTreeMap<String, Arc<Reading>>>,
+    /// Each table has the schemas in which the query has named it.
+    found: Mutex<BTreeMap<TableName, Named>>,
+}
+
+type Named = (Arc<Found>, BTreeSet<String>);
+
+impl QueryCatalog {
+    fn new(shared: Arc<ClusterCatalog>, rights: Option<Arc<Rights>>) -> Self {
+        Self {
+            shared,
+            rights,
+            readings: Mutex::default(),
+            found: Mutex::default(),
+        }
+    }
+
+    fn all(&self) -> Arc<dyn Catalog> {
+        match &self.rights {
+            Some(rights) => Arc::new(Restricted(Arc::clone(&self.shared), Arc::clone(rights))),
+            None => self.shared.clone(),
+        }
+    }
+}
+
+#[async_trait]
+impl Catalog for QueryCatalog {
+    async fn list(&self, may_be_stale: bool) -> flow_query::Result<Vec<TableName>> {
+        self.all().list(may_be_stale).await
+    }
+
+    /// The list must not be older than the table's states, so the name is looked up again after them.
+    async fn find(
         &self,
+        schema: &str,
         name: &str,
-        entry: Option<Entry>,
-        rights: Option<&Rights>,
-    ) -> flow_query::Result<Arc<dyn Table>> {
-        let client = Arc::clone(&self.records().await?.client);
-        match entry.ok_or_else(|| Error::from(format!("table `{name}` was deleted")))? {
-            Entry::Topic(learned) => {
-                let table = TopicTable::open(
-                    self.records().await?,
-                    &self.cluster,
-                    name,
-                    learned,
-                    rights,
-                    &self.store,
+        may_be_stale: bool,
+    ) -> flow_query::Result<Vec<TableName>> {
+        let mut age_max = if may_be_stale {
+            NAMES_AGE_MAX
+        } else {
+            Duration::ZERO
+        };
+        loop {
+            self.shared.refresh(age_max).await?;
+            let tables = lock(&self.shared.listing).find(schema, name, self.rights.as_deref());
+            let Some((table, entry)) = tables.first() else {
+                return Ok(Vec::new());
+            };
+            let topic = entry.topic(table);
+            if let Some(reading) = lock(&self.readings).get(topic) {
+                let new = Arc::new(Found {
+                    entry: entry.clone(),
+                    reading: Arc::clone(reading),
+                    opened: OnceCell::new(),
+                });
+                let mut found = lock(&self.found);
+                let (_, schemas) = found.entry(table.clone()).or_insert((new, BTreeSet::new()));
+                schemas.insert(schema.to_owned());
+                return Ok(tables.iter().map(|it| it.0.clone()).collect());
+            }
+
+            let reading = self.shared.begin_reading(topic).await?;
+            let is_defined = topic == name
+                && tables[1..].iter().all(|it| it.0.is_topic)
+                && reading.has_state()
+                && reading
+                    .states()
+                    .is_some_and(|it| it.defined_writer().is_some());
+            age_max = if is_defined {
+                NAMES_AGE_MAX
+            } else {
+                LISTING_AGE_MAX
+            };
+            lock(&self.readings)
+                .entry(topic.to_owned())
+                .or_insert(reading);
+        }
+    }
+
+    async fn open(&self, table: &TableName) -> flow_query::Result<Arc<dyn Table>> {
+        let rights = self.rights.as_deref();
+        let found = lock(&self.found).get(table).map(|it| Arc::clone(&it.0));
+        let Some(Found {
+            entry,
+            reading,
+            opened,
+        }) = found.as_deref()
+        else {
+            return self.shared.describe(table, rights).await;
+        };
+        let open = || {
+            self.shared
+                .open_entry(&table.name, entry.clone(), Arc::clone(reading), rights)
+        };
+        opened.get_or_try_init(open).await.cloned()
+    }
+
+    async fn notices(&self) -> BTreeSet<String> {
+        let (rights, mut notices) = (self.rights.as_deref(), BTreeSet::new());
+        let tables = lock(&self.found).clone();
+        for (table, (found, schemas)) in &tables {
+            for schema in schemas {
+                notices.extend(
+                    self.shared
+                        .notices_of_table(rights, schema, &table.name, found)
+                        .await,
                 );
-                let table = Arc::new(table.await.map_err(|error| error.in_table(name))?);
-                Ok(CheckedTable::of(table, &client, name, &self.seen))
-            }
-            Entry::Job(entry, _) if let Some(view) = entry.view.clone() => {
-                let view = view.map_err(|cause| {
-                    flow_query::Error::denied(format!("table `{name}`: {cause}"))
-                })?;
-                let columns = view.table.to_table(name).map_err(Error::from)?.columns;
-                let fields = columns.iter().map(flow_plan::Column::field).collect();
-                Ok(Arc::new(View {
-                    query: view.query,
-                    fields,
-                    picked: view.picked,
-                    known: view.known,
-                }))
-            }
-            Entry::Job(entry, opened) => {
-                let table = opened.get_or_try_init(|| self.job_table(&entry)).await;
-                let table = table.map_err(|error| error.in_table(name))?;
-                Ok(CheckedTable::of(
-                    table.clone(),
-                    &client,
-                    &table.topic,
-                    &self.seen,
-                ))
             }
         }
+        notices
+    }
+
+    async fn views(&self) -> BTreeMap<TableName, ViewText> {
+        self.all().views().await
+    }
+
+    async fn jobs(&self) -> flow_query::Result<RecordBatch> {
+        self.all().jobs().await
     }
 }

@@ -1,23 +1,23 @@
 //! The current rows of a topic of Debezium's events.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use flow_kafka::reconcile::KeySigns;
 use flow_kafka::table::ChangeReader;
-use flow_model::{Field, Need, Row, SourceType};
+use flow_model::{Field, Need, Row, Scale, SourceType};
 use flow_plan::Column;
 use flow_query::{Rows, Scan, Table};
 use flow_runtime::catalog::records::{Extent, Records};
 use flow_state::{Error, Result};
 use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt};
 use thalweg_client::Fetched;
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::Mutex;
 
-use super::job_table::{ORIGIN, add_record_columns, can_continue, panicked, stream_of_task};
+use super::job_table::{ORIGIN, add_record_columns, can_continue, scan_snapshot};
 use super::outdated::{check_lost_key, check_outdated_rows};
-use super::row_store::{LazyStore, Merge, RowSet, RowStore};
+use super::reading::{End, Reading};
+use super::row_store::{LazyStore, Merge, RowSet, RowStore, Snapshot};
 
 /// The copy that the queries of one topic share.
 pub(super) type SharedCopy = Arc<Mutex<Option<LocalCopy>>>;
@@ -44,6 +44,8 @@ pub(super) struct LocalCopy {
     keyed: Option<(i64, i64)>,
     emptied: Option<(i64, i64)>,
     has_keyless: bool,
+    /// Whether it has met holes since it was last [confirmed](Reading::confirm).
+    has_new_holes: bool,
     /// The records whose rows are known to be current.
     checked: Option<Extent>,
 }
@@ -93,6 +95,7 @@ impl LocalCopy {
             keyed: None,
             emptied: truncation.map(|it| (it.0, it.2)),
             has_keyless: false,
+            has_new_holes: false,
             checked: None,
         })
     }
@@ -174,7 +177,7 @@ impl LocalCopy {
     }
 }
 
-/// A topic of events as queries read it.
+/// A topic of events as one query reads it. All its scans see the same commit.
 pub(super) struct ChangeTable {
     /// The definition, with the stored types and with [`ORIGIN`] after its columns.
     table: flow_plan::Table,
@@ -182,16 +185,20 @@ pub(super) struct ChangeTable {
     stored_fields: Vec<Field>,
     source_types: BTreeMap<String, String>,
     copy: SharedCopy,
-    records: Arc<Records>,
+    /// The copy that also has the metadata of the records, and its table.
+    extended: (SharedCopy, OnceLock<Arc<Self>>),
+    reading: Arc<Reading>,
     store: Arc<LazyStore>,
+    /// The rows of its earlier scans, by the columns that have their values.
+    snapshots: Mutex<BTreeMap<BTreeSet<usize>, Arc<Snapshot>>>,
 }
 
 impl ChangeTable {
     pub(super) fn new(
         mut table: flow_plan::Table,
         source_types: BTreeMap<String, String>,
-        copy: SharedCopy,
-        records: Arc<Records>,
+        [copy, extended]: [SharedCopy; 2],
+        reading: Arc<Reading>,
         store: Arc<LazyStore>,
     ) -> Self {
         let fields = table.columns.iter().map(Column::field).collect();
@@ -215,8 +222,10 @@ impl ChangeTable {
             stored_fields,
             source_types,
             copy,
-            records,
+            extended: (extended, OnceLock::new()),
+            reading,
             store,
+            snapshots: Mutex::default(),
         }
     }
 
@@ -240,18 +249,22 @@ impl ChangeTable {
                 range.start = copy.applied.ranges[index].end;
             }
             // These records are read once, so they would only push others out of the cache.
-            let mut chunks = Records::new(Arc::clone(&self.records.client), 0).reader(unread);
+            let mut chunks =
+                Records::new(Arc::clone(&self.reading.records.client), 0).reader(unread);
             while let Some(chunk) = chunks.next().await? {
                 // Compaction has removed unread records, among which may be a tombstone.
                 if has_rows && chunks.has_met_holes {
                     *copy = new_copy(None)?;
                     continue 'copy;
                 }
+                copy.has_new_holes |= chunks.has_met_holes;
                 let found = copy.apply(&chunk, store)?;
                 copy.newest_truncation = copy.newest_truncation.max(found);
             }
             if copy.newest_truncation <= copy.truncation {
-                return copy.reader.check_rows();
+                return copy
+                    .reader
+                    .check_rows(copy.truncation.map(|it| (it.0, it.1)));
             }
             *copy = new_copy(copy.newest_truncation)?;
         }
@@ -259,59 +272,54 @@ impl ChangeTable {
 
     /// The copy has all columns if they can be decoded, and otherwise those of the scan. So a value that
     /// no SQL type holds, or one that an event lacks, fails only the queries that use it.
-    async fn current_rows(&self, slot: &mut Option<LocalCopy>, scan: &Scan) -> Result<Arc<RowSet>> {
-        let (extent, key) = (
-            self.records.table_extent(&self.table.name).await?,
-            &self.table.primary_key,
-        );
-        let needed = BTreeSet::from_iter(scan.columns.iter().chain(key).copied());
+    async fn snapshot(self: Arc<Self>, columns: Vec<usize>) -> flow_query::Result<Arc<Snapshot>> {
+        let key = &self.table.primary_key;
+        let needed = BTreeSet::from_iter(columns.iter().chain(key).copied());
         // Without a key, the columns identify the rows, and older events may lack the unused ones.
         let wanted = if key.is_empty() {
             needed.clone()
         } else {
             (0..self.fields.len()).collect()
         };
+        let suits = |it: &BTreeSet<usize>| needed.is_subset(it) && it.is_subset(&wanted);
+        let mut snapshots = self.snapshots.lock().await;
+        if let Some((_, earlier)) = snapshots.iter().find(|it| suits(it.0)) {
+            return Ok(Arc::clone(earlier));
+        }
+
+        // The offsets are fixed under the lock, so that no other query takes the copy beyond them.
+        let slot = &mut *self.copy.lock().await;
+        let extent = self.reading.extent(End::Commit).await?;
         slot.take_if(|it| {
             let is_same_table = it.table.columns == self.table.columns
                 && it.table.primary_key == *key
                 && it.table.options.iter().eq(self.table.options.iter());
-            let is_same_topic = can_continue(&it.applied, &extent)
+            let is_same_topic = can_continue(&it.applied, extent)
                 && it.applied.ranges.len() == extent.ranges.len()
-                && it.used == used_partitions(&extent);
-            !(is_same_table
-                && is_same_topic
-                && needed.is_subset(&it.columns)
-                && it.columns.is_subset(&wanted))
+                && it.used == used_partitions(extent);
+            !(is_same_table && is_same_topic && suits(&it.columns))
         });
-        let mut result = self.catch_up(slot, &wanted, &extent).await;
+        let is_current = slot
+            .as_ref()
+            .is_some_and(|it| it.checked.as_ref() == Some(extent));
+        let mut result = self.catch_up(slot, &wanted, extent).await;
         if matches!(result, Err(Error::Failed(_)))
             && slot.take().is_some_and(|it| it.columns != needed)
         {
-            result = self.catch_up(slot, &needed, &extent).await;
+            result = self.catch_up(slot, &needed, extent).await;
         }
-        result.inspect_err(|_| *slot = None)?;
+        let has_holes = slot.as_ref().is_some_and(|it| it.has_new_holes);
+        slot.take_if(|_| result.is_err());
+        if !is_current {
+            self.reading.confirm(extent, has_holes).await?;
+        }
+        result?;
         let copy = slot.as_mut().expect("it has caught up");
-        copy.check(&self.records).await?;
-        Ok(Arc::clone(&copy.rows))
-    }
-
-    async fn send_rows(self: Arc<Self>, scan: Scan, sender: mpsc::Sender<Rows>) -> Result<()> {
-        let mut copy = Arc::clone(&self.copy).lock_owned().await;
-        let rows = tokio::select! {
-            rows = self.current_rows(&mut copy, &scan) => rows?,
-            () = sender.closed() => return Ok(()),
-        };
-        let emit = move |rows| sender.blocking_send(rows).is_ok();
-        let send = move || {
-            rows.scan(
-                copy,
-                &scan,
-                &self.table.primary_key,
-                &self.stored_fields,
-                emit,
-            )
-        };
-        tokio::task::spawn_blocking(send).await.map_err(panicked)?
+        copy.has_new_holes = false;
+        copy.check(&self.reading.records).await?;
+        let rows = copy.rows.snapshot();
+        snapshots.insert(copy.columns.clone(), Arc::clone(&rows));
+        Ok(rows)
     }
 }
 
@@ -331,26 +339,28 @@ impl Table for ChangeTable {
             column.data_type = field.data_type.clone();
         }
         add_record_columns(&mut table);
-        // It has a copy for one query, so that the other queries keep theirs.
-        Some(Arc::new(Self::new(
-            table,
-            self.source_types.clone(),
-            SharedCopy::default(),
-            Arc::clone(&self.records),
-            Arc::clone(&self.store),
-        )))
+        let (copy, extended) = &self.extended;
+        let extend = || {
+            Arc::new(Self::new(
+                table,
+                self.source_types.clone(),
+                [Arc::clone(copy), Arc::clone(copy)],
+                Arc::clone(&self.reading),
+                Arc::clone(&self.store),
+            ))
+        };
+        Some(extended.get_or_init(extend).clone())
     }
 
     fn source_type(&self, column: usize) -> Option<SourceType> {
         if self.stored_fields[column].data_type != self.fields[column].data_type {
-            return Some(SourceType::Opaque);
+            return Some(SourceType::Numeric(Scale::InText));
         }
         SourceType::parse(self.source_types.get(&self.fields[column].name)?)
     }
 
     fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Rows>> {
-        stream_of_task(|sender| self.send_rows(scan, sender))
-            .err_into()
-            .boxed()
+        let (key, fields) = (self.table.primary_key.clone(), self.stored_fields.clone());
+        scan_snapshot(self.snapshot(scan.columns.clone()), scan, key, fields)
     }
 }

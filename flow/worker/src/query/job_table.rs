@@ -11,11 +11,12 @@ use flow_runtime::catalog::records::{Extent, Records};
 use flow_state::{Error, Result};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
-use thalweg_client::{Fetched, OffsetAt, murmur2};
-use tokio::sync::{Mutex, mpsc};
+use thalweg_client::{Fetched, murmur2};
+use tokio::sync::{Mutex, OnceCell, mpsc};
 
 use super::outdated::check_outdated_rows;
-use super::row_store::{Merge, RowSet, RowStore};
+use super::reading::{End, Reading};
+use super::row_store::{Merge, RowSet, RowStore, Snapshot};
 
 /// The metadata that follows the columns of a stored upsert.
 pub(super) const ORIGIN: [(&str, DataType); 2] = [
@@ -29,6 +30,8 @@ struct LocalCopy {
     merge: Merge,
     /// The records that it reflects.
     applied: Extent,
+    /// Whether it has met holes since it was last [confirmed](Reading::confirm).
+    has_new_holes: bool,
 }
 
 /// How far a local copy could follow its topic.
@@ -50,7 +53,7 @@ pub(super) fn can_continue(applied: &Extent, now: &Extent) -> bool {
         })
 }
 
-/// A job's sink table as queries read it.
+/// A job's sink table, with the copy that its queries share.
 pub(super) struct JobTable {
     records: Arc<Records>,
     store: Arc<RowStore>,
@@ -63,7 +66,7 @@ pub(super) struct JobTable {
     primary_key: Vec<usize>,
     /// The columns by which a change finds its row.
     identity: Vec<usize>,
-    copy: Arc<Mutex<Option<LocalCopy>>>,
+    copy: Mutex<Option<LocalCopy>>,
     definition: flow_plan::Table,
     /// The table with the metadata of its records, which has a copy of its own.
     extended: OnceLock<Option<Arc<Self>>>,
@@ -119,58 +122,64 @@ impl JobTable {
             has_sql_types,
             primary_key: table.primary_key,
             identity,
-            copy: Arc::default(),
+            copy: Mutex::default(),
             definition,
             extended: OnceLock::new(),
         })
     }
 
-    async fn read(self: Arc<Self>, scan: Scan) -> Result<BoxStream<'static, Result<Rows>>> {
-        if self.format.changelog() == Changelog::Append {
-            let mut needs = vec![Need::Nothing; self.fields.len()];
-            scan.columns
-                .iter()
-                .for_each(|column| needs[*column] = Need::All);
-            let chunks = self
-                .records
-                .read(self.records.extent(&self.topic, OffsetAt::Earliest).await?);
-            return Ok(chunks
-                .map(move |chunk| {
-                    let chunk = chunk?;
-                    Ok(self
-                        .format
-                        .decode(&chunk, &needs)
-                        .map_err(|error| with_way_around(&chunk, error))?
-                        .into_iter()
-                        .map(|row| row.values)
-                        .collect())
-                })
-                .boxed());
-        }
-        // In a task, since a join may stop polling this scan while its other side waits for the
-        // same lock.
-        Ok(stream_of_task(|sender| self.send_rows(scan, sender)))
+    pub(super) fn for_query(self: &Arc<Self>, reading: Arc<Reading>) -> Arc<dyn Table> {
+        Arc::new(QueriedTable {
+            table: Arc::clone(self),
+            reading,
+            rows: OnceCell::new(),
+            extended: OnceLock::new(),
+        })
     }
 
-    async fn send_rows(self: Arc<Self>, scan: Scan, sender: mpsc::Sender<Rows>) -> Result<()> {
-        let mut copy = Arc::clone(&self.copy).lock_owned().await;
-        let rows = tokio::select! {
-            rows = self.catch_up(&mut copy) => rows?,
-            () = sender.closed() => return Ok(()),
+    fn extended(&self) -> Option<&Arc<Self>> {
+        // Without a key, nothing tells which record a change retracts.
+        if self.format.changelog() == Changelog::Retract && self.primary_key.is_empty() {
+            return None;
+        }
+        let extend = || {
+            let mut table = self.definition.clone();
+            add_record_columns(&mut table);
+            Self::new(
+                table,
+                self.source_types.clone(),
+                self.has_sql_types,
+                Arc::clone(&self.records),
+                Arc::clone(&self.store),
+            )
+            .ok()
+            .map(Arc::new)
         };
-        tokio::task::spawn_blocking(move || {
-            rows.scan(copy, &scan, &self.primary_key, &self.fields, |rows| {
-                sender.blocking_send(rows).is_ok()
-            })
-        })
-        .await
-        .map_err(panicked)?
+        self.extended.get_or_init(extend).as_ref()
+    }
+
+    async fn snapshot(&self, reading: &Reading) -> flow_query::Result<Arc<Snapshot>> {
+        // The offsets are fixed under the lock, so that no other query takes the copy beyond them.
+        let mut slot = self.copy.lock().await;
+        let extent = reading.extent(End::Commit).await?;
+        if slot
+            .as_ref()
+            .is_none_or(|it| it.applied != *extent || it.has_new_holes)
+        {
+            let result = self.catch_up(&mut slot, extent).await;
+            reading
+                .confirm(extent, slot.as_ref().is_some_and(|it| it.has_new_holes))
+                .await?;
+            result?;
+        }
+        let copy = slot.as_mut().expect("it has caught up");
+        copy.has_new_holes = false;
+        Ok(copy.rows.snapshot())
     }
 
     /// Applies what was committed since the last query. Cancel safe.
-    async fn catch_up(&self, copy: &mut Option<LocalCopy>) -> Result<Arc<RowSet>> {
-        let extent = self.records.table_extent(&self.topic).await?;
-        copy.take_if(|copy| !can_continue(&copy.applied, &extent));
+    async fn catch_up(&self, copy: &mut Option<LocalCopy>, extent: &Extent) -> Result<()> {
+        copy.take_if(|copy| !can_continue(&copy.applied, extent));
         let mut merge = match self.format.changelog() {
             Changelog::Upsert => Merge::Last,
             _ => Merge::Count,
@@ -179,13 +188,14 @@ impl JobTable {
             let current = copy.get_or_insert_with(|| LocalCopy {
                 rows: Arc::new(self.store.new_set()),
                 merge,
+                has_new_holes: false,
                 applied: Extent {
                     ranges: Default::default(),
                     ..extent.clone()
                 },
             });
             match self.apply(current, extent.clone()).await? {
-                Applied::All => return Ok(Arc::clone(&current.rows)),
+                Applied::All => return Ok(()),
                 Applied::UntilHole => {}
                 Applied::UntilMovedKey => {
                     check_outdated_rows(&self.records, &self.topic).await?;
@@ -217,6 +227,7 @@ impl JobTable {
         // These records are read once, so they would only push others out of the cache.
         let mut chunks = Records::new(Arc::clone(&self.records.client), 0).reader(extent);
         while let Some(chunk) = chunks.next().await? {
+            copy.has_new_holes |= chunks.has_met_holes;
             if has_rows && chunks.has_met_holes {
                 return Ok(Applied::UntilHole);
             }
@@ -258,15 +269,24 @@ pub(super) fn with_way_around(chunk: &Fetched, error: Error) -> Error {
     }
 }
 
-/// Starts a task, and returns the rows that it sends, followed by its error.
-pub(super) fn stream_of_task<F>(
-    send: impl FnOnce(mpsc::Sender<Rows>) -> F,
-) -> BoxStream<'static, Result<Rows>>
-where
-    F: Future<Output = Result<()>> + Send + 'static,
-{
+/// Returns the rows that a scan needs of a snapshot. A task awaits that snapshot, since a join may stop
+/// polling this scan while its other side waits for the same lock.
+pub(super) fn scan_snapshot(
+    snapshot: impl Future<Output = flow_query::Result<Arc<Snapshot>>> + Send + 'static,
+    scan: Scan,
+    key: Vec<usize>,
+    fields: Vec<Field>,
+) -> BoxStream<'static, flow_query::Result<Rows>> {
     let (sender, mut receiver) = mpsc::channel(1);
-    let task = tokio::runtime::Handle::current().spawn(send(sender));
+    let task = tokio::runtime::Handle::current().spawn(async move {
+        let rows = tokio::select! {
+            rows = snapshot => rows?,
+            () = sender.closed() => return Ok(()),
+        };
+        let send = move || rows.scan(&scan, &key, &fields, |it| sender.blocking_send(it).is_ok());
+        let sent = tokio::task::spawn_blocking(send).await.map_err(panicked)?;
+        sent.map_err(flow_query::Error::from)
+    });
     let outcome = stream::once(task).map(|joined| joined.map_err(panicked)?.map(|()| Rows::new()));
     stream::poll_fn(move |context| receiver.poll_recv(context))
         .map(Ok)
@@ -278,48 +298,74 @@ pub(super) fn panicked(cause: tokio::task::JoinError) -> Error {
     format!("internal error: {cause}").into()
 }
 
-impl Table for JobTable {
+/// A job's table as one query reads it. All its scans see the same commit.
+struct QueriedTable {
+    table: Arc<JobTable>,
+    reading: Arc<Reading>,
+    rows: OnceCell<Arc<Snapshot>>,
+    extended: OnceLock<Option<Arc<dyn Table>>>,
+}
+
+impl QueriedTable {
+    async fn appended_rows(
+        self: Arc<Self>,
+        scan: Scan,
+    ) -> flow_query::Result<BoxStream<'static, flow_query::Result<Rows>>> {
+        let table = Arc::clone(&self.table);
+        let mut needs = vec![Need::Nothing; table.fields.len()];
+        scan.columns.iter().for_each(|it| needs[*it] = Need::All);
+        let is_view = table.has_sql_types && self.reading.has_state();
+        let end = if is_view { End::Commit } else { End::Stable };
+        let extent = self.reading.extent(end).await?.clone();
+        let chunks = table.records.read(extent.clone());
+        let decode = move |chunk: Result<Fetched>| -> Result<Rows> {
+            let chunk = chunk?;
+            let rows = table.format.decode(&chunk, &needs);
+            let rows = rows.map_err(|error| with_way_around(&chunk, error))?;
+            Ok(rows.into_iter().map(|row| row.values).collect())
+        };
+        // A reset may have replaced the topic meanwhile.
+        let end = async move { self.reading.confirm(&extent, false).await };
+        let end = stream::once(end).map_ok(|()| Rows::new());
+        Ok(chunks.map(decode).err_into().chain(end).boxed())
+    }
+}
+
+impl Table for QueriedTable {
     fn fields(&self) -> &[Field] {
-        &self.fields
+        &self.table.fields
     }
 
     fn primary_key(&self) -> &[usize] {
-        &self.primary_key
+        &self.table.primary_key
     }
 
     fn with_record_columns(&self) -> Option<Arc<dyn Table>> {
-        // Without a key, nothing tells which record a change retracts.
-        if self.format.changelog() == Changelog::Retract && self.primary_key.is_empty() {
-            return None;
-        }
-        let extend = || {
-            let mut table = self.definition.clone();
-            add_record_columns(&mut table);
-            Self::new(
-                table,
-                self.source_types.clone(),
-                self.has_sql_types,
-                Arc::clone(&self.records),
-                Arc::clone(&self.store),
-            )
-            .ok()
-            .map(Arc::new)
-        };
-        Some(self.extended.get_or_init(extend).clone()?)
+        let extend = || Some(self.table.extended()?.for_query(Arc::clone(&self.reading)));
+        self.extended.get_or_init(extend).clone()
     }
 
     fn has_sql_types(&self) -> bool {
-        self.has_sql_types
+        self.table.has_sql_types
     }
 
     fn source_type(&self, column: usize) -> Option<SourceType> {
-        match self.source_types.get(&self.fields[column].name)? {
-            declared if declared.starts_with("numeric(") => Some(SourceType::Padded(None)),
-            other => SourceType::parse(other),
-        }
+        SourceType::parse(
+            self.table
+                .source_types
+                .get(&self.table.fields[column].name)?,
+        )
     }
 
     fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Rows>> {
-        self.read(scan).try_flatten_stream().err_into().boxed()
+        if self.table.format.changelog() == Changelog::Append {
+            return self.appended_rows(scan).try_flatten_stream().boxed();
+        }
+        let (key, fields) = (self.table.primary_key.clone(), self.table.fields.clone());
+        let snapshot = async move {
+            let take = || self.table.snapshot(&self.reading);
+            self.rows.get_or_try_init(take).await.cloned()
+        };
+        scan_snapshot(snapshot, scan, key, fields)
     }
 }

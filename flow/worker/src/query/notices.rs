@@ -83,6 +83,47 @@ pub(super) async fn states_after_backfill(client: &Client, topic: &str) -> Resul
     Ok(stored)
 }
 
+/// The kinds of caveats that a table has. A job that has only stopped is none of them, since it leaves the
+/// rows at least as current as they were at a query's start.
+#[derive(Clone, Copy)]
+pub(super) struct Defects([bool; 5]);
+
+impl Defects {
+    pub(super) fn of<'a>(caveats: impl Iterator<Item = &'a Caveats>) -> Self {
+        let mut kinds = [false; 5];
+        for it in caveats {
+            kinds[0] |= it.incomplete.is_some();
+            kinds[1] |= it.has_set_aside;
+            kinds[2] |= it.lacks_expired_rows;
+            kinds[3] |= it.is_outdated;
+            kinds[4] |= !it.suspected_losses.is_empty();
+        }
+        Self(kinds)
+    }
+
+    pub(super) fn exceed(self, earlier: Self) -> bool {
+        self.0
+            .into_iter()
+            .zip(earlier.0)
+            .any(|(is, was)| is && !was)
+    }
+}
+
+/// What the reports have told a query about a table without a stored state.
+pub(super) struct Reported {
+    pub(super) reports: Arc<RecentReports>,
+    pub(super) client: Arc<Client>,
+    pub(super) told: Defects,
+    pub(super) chain: Chain,
+}
+
+impl Reported {
+    pub(super) async fn has_worsened(&self) -> bool {
+        let pool = self.reports.get(&self.client, true).await;
+        pool.is_some_and(|it| self.chain.defects(&it).exceed(self.told))
+    }
+}
+
 /// The jobs on which one table depends.
 pub(super) struct Chain {
     topic: String,
@@ -176,9 +217,17 @@ impl Chain {
         }
     }
 
+    pub(super) fn defects(&self, pool: &JobStates) -> Defects {
+        let local = self.jobs.iter().filter(|it| it.0.is_local());
+        let caveats = local.map(|(job, state)| {
+            condition(state.as_ref(), pool.summary(&job.job).report.as_ref()).1
+        });
+        Defects::of(Vec::from_iter(caveats).iter())
+    }
+
     /// Returns the notices for the readers of `table`.
     pub(super) fn notices(
-        mut self,
+        &mut self,
         table: &str,
         pool: Option<&JobStates>,
         shows_causes: bool,

@@ -163,20 +163,38 @@ impl RowSet {
         Ok(self.store.db.write_without_wal(batch)?)
     }
 
-    /// Emits the rows that a scan can need, until `emit` returns false. Their identities start with
-    /// `key`. Later changes are not seen, so `guard` is released before the first row.
-    pub(super) fn scan<G>(
+    /// Returns the rows as they are now.
+    #[expect(unsafe_code, reason = "a snapshot of RocksDB cannot own its database")]
+    pub(super) fn snapshot(self: &Arc<Self>) -> Arc<Snapshot> {
+        // SAFETY: The database is in an `Arc` that `set` keeps alive. Only `version` gets the reference,
+        // and it is dropped first.
+        let db: &'static DB = unsafe { &*std::ptr::from_ref(&self.store.db) };
+        Arc::new(Snapshot {
+            version: db.snapshot(),
+            set: Arc::clone(self),
+        })
+    }
+}
+
+/// The rows that a [`RowSet`] has had at one moment.
+pub(super) struct Snapshot {
+    /// It borrows the database of `set`, so it must be declared before that.
+    version: rocksdb::Snapshot<'static>,
+    set: Arc<RowSet>,
+}
+
+impl Snapshot {
+    /// Emits the rows that a scan can need, until `emit` returns false. Their identities start with `key`.
+    pub(super) fn scan(
         &self,
-        guard: G,
         scan: &Scan,
         key: &[usize],
         fields: &[Field],
         emit: impl Fn(Rows) -> bool,
     ) -> Result<()> {
-        let (mut options, id) = (ReadOptions::default(), self.id.to_be_bytes());
-        options.set_iterate_range(id.to_vec()..(self.id + 1).to_be_bytes().to_vec());
-        let mut cursor = self.store.db.raw_iterator_opt(options);
-        drop(guard);
+        let (mut options, id) = (ReadOptions::default(), self.set.id.to_be_bytes());
+        options.set_iterate_range(id.to_vec()..(self.set.id + 1).to_be_bytes().to_vec());
+        let mut cursor = self.version.raw_iterator_opt(options);
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for KeyRange { keys, top } in key_ranges::of(scan, key, fields) {
             let [start, end] = [keys.start, keys.end].map(|it| [&id[..], &it].concat());
@@ -274,10 +292,17 @@ mod tests {
 
     #[test]
     fn a_scan_reads_only_the_keys_that_it_can_need() {
-        let (set, int) = (RowStore::create(1 << 20).unwrap().new_set(), Value::Int);
+        let (set, int) = (
+            Arc::new(RowStore::create(1 << 20).unwrap().new_set()),
+            Value::Int,
+        );
         let firsts = (-300..300).map(int).chain([Value::Null]);
         let rows = firsts.flat_map(|a| ["a", "ab"].map(|b| Row::insert(vec![a.clone(), b.into()])));
         set.apply(rows.collect(), &[0, 1], Merge::Last).unwrap();
+        let snapshot = set.snapshot();
+        let later = Row::insert(vec![int(0), "later".into()]);
+        set.apply(vec![later], &[0, 1], Merge::Last).unwrap();
+        drop(set);
         let fields = [DataType::Int, DataType::String].map(|it| Field::new("", it));
         let top = |column, is_descending| {
             Some(Top {
@@ -323,7 +348,7 @@ mod tests {
                 found.borrow_mut().extend(rows.iter().map(text));
                 true
             };
-            set.scan((), &scan, &[0, 1], &fields, emit).unwrap();
+            snapshot.scan(&scan, &[0, 1], &fields, emit).unwrap();
             assert_eq!(found.take().join(" "), expected, "{scan:?}");
         }
     }

@@ -61,6 +61,11 @@ fn a_schema_gives_types_and_a_key_for_updates_and_deletions() {
         "query: {\"total\":12345678901234567890.01}\n"
     );
     test(&rows.replace("price", "prize")).fails_with("not column `price`");
+    test("id,made\n1,2025-01-30").fails_with("lacks column `price`");
+    assert_eq!(
+        test("id,made,price\n1,2025-01-30,").succeeds(),
+        "query: {\"total\":null}\n"
+    );
     test(&rows.replace(",5,", ",five,")).fails_with("in.csv:3: column `price`");
     test(&rows.replace("2025-01-01", "31-01-25")).fails_with("write it as 2025-01-31");
     test(&rows.replace(",3,", ",,")).fails_with("in.csv:4: column `id` is NOT NULL");

@@ -229,6 +229,13 @@ const FORMER_KEYS_MAX: usize = 100_000;
 /// A reader fails at once if more rows than this are bad at the same time.
 const BAD_ROWS_MAX: usize = 100_000;
 
+/// The way past a bad row that no later record supersedes.
+pub(super) const CAPTURE_AGAIN: &str = "If the error outlasts the bad value, as in a table without a key or after a \
+    change of the row's key, capture the table into a new topic, and use that in queries and views";
+
+/// The timestamp and the error of each bad row, by partition and record key.
+type BadRows = BTreeMap<(i32, Vec<u8>), (i64, String)>;
+
 /// Reads the events of a Debezium topic outside a job.
 pub struct ChangeReader {
     decoder: RecordDecoder,
@@ -237,8 +244,8 @@ pub struct ChangeReader {
     key_names: Vec<String>,
     /// The hashes of the record keys of some current rows that lack a column of the table's key.
     former_keys: BTreeSet<u32>,
-    /// The errors of the rows that a later record may still correct, by partition and record key.
-    bad_rows: Option<BTreeMap<(i32, Vec<u8>), String>>,
+    /// The rows that a later record may still correct.
+    bad_rows: Option<BadRows>,
 }
 
 impl ChangeReader {
@@ -274,11 +281,15 @@ impl ChangeReader {
         self
     }
 
-    /// Fails if a bad row has been neither replaced nor deleted.
+    /// Fails if a bad row has been neither replaced nor deleted. `truncation` has the timestamp and the
+    /// partition of a `TRUNCATE` that also deletes the older rows of the other partitions.
     #[doc(hidden)]
-    pub fn check_rows(&self) -> Result<()> {
-        match self.bad_rows.iter().flatten().next() {
-            Some((_, cause)) => Err(cause.clone().into()),
+    pub fn check_rows(&self, truncation: Option<(i64, i32)>) -> Result<()> {
+        let mut rows = self.bad_rows.iter().flatten();
+        match rows.find(|((index, _), (time, _))| {
+            truncation.is_none_or(|it| it.1 == *index || it.0 <= *time)
+        }) {
+            Some((_, (_, cause))) => Err(format!("{cause}. {CAPTURE_AGAIN}").into()),
             None => Ok(()),
         }
     }
@@ -306,7 +317,7 @@ impl ChangeReader {
                             && !self.keys.moves_row(partition, entry)? =>
                     {
                         let error = format!("{partition}, offset {offset}: {cause}");
-                        bad_rows.insert((index, key.to_vec()), error);
+                        bad_rows.insert((index, key.to_vec()), (record.timestamp.0, error));
                     }
                     Some(_) | None => decoded.rejected.push((offset, cause)),
                 }
@@ -366,13 +377,15 @@ impl ChangeReader {
             let mut decoded = self.decoder.decode(partition, &entries)?;
             self.events.complete(partition, &entries, &mut decoded)?;
             self.note_bad_rows(partition, &entries, &mut decoded)?;
+            if let Some((offset, cause)) = decoded.rejected.first() {
+                return Err(
+                    format!("{partition}, offset {offset}: {cause}. {CAPTURE_AGAIN}").into(),
+                );
+            }
             for (offset, outcome) in &decoded.tolerated {
                 if let Outcome::Skipped(cause) = outcome {
-                    decoded.rejected.push((*offset, cause.to_string()));
+                    return Err(format!("{partition}, offset {offset}: {cause}").into());
                 }
-            }
-            if let Some((offset, cause)) = decoded.rejected.first() {
-                return Err(format!("{partition}, offset {offset}: {cause}").into());
             }
             self.note_former_keys(&entries, &decoded);
             if decoded.drop_truncated_rows() {

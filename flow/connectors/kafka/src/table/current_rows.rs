@@ -64,8 +64,8 @@ pub(super) struct CurrentRows {
     search: Option<Box<Search>>,
     /// For each partition, the offset up to which records are left out, and those that are not.
     kept: Vec<(i64, OffsetSet)>,
-    /// The offset of the last `TRUNCATE` among those records, by partition.
-    truncations: BTreeMap<usize, i64>,
+    /// The offset and the timestamp of the last `TRUNCATE` among those records, by partition.
+    truncations: BTreeMap<usize, (i64, i64)>,
 }
 
 impl CurrentRows {
@@ -143,13 +143,14 @@ impl CurrentRows {
                             self.kept[index].1.insert(it.0.offset.value());
                         }
                         if search.is_truncation(&fetched.partition, it) {
-                            self.truncations.insert(index, it.0.offset.value());
+                            self.truncations
+                                .insert(index, (it.0.offset.value(), it.0.timestamp.0));
                         }
                         search.note(&self.table, (index, &fetched.partition), &it.0)
                     })
                 })?;
             }
-        } else if let Some((&index, &offset)) = self.truncations.first_key_value()
+        } else if let Some((&index, &(offset, _))) = self.truncations.first_key_value()
             && lacks_key
             && !search.tables.are_found()
         {
@@ -179,11 +180,14 @@ impl CurrentRows {
             || kept.is_none_or(|(end, kept)| offset >= *end || kept.contains(offset))
     }
 
-    /// Whether a later `TRUNCATE` removes the row of a record.
-    pub(super) fn is_truncated(&self, partition: usize, offset: i64) -> bool {
-        self.truncations.get(&partition) > Some(&offset)
-            && offset < self.end(partition)
-            && !self.table.layout.value.format.expects_several_tables()
+    /// Whether a `TRUNCATE` among these records removes the row of one. Timestamps order the partitions.
+    pub(super) fn is_truncated(&self, partition: usize, record: &Record<'_>) -> bool {
+        self.truncations
+            .iter()
+            .any(|(index, &(offset, time))| match *index == partition {
+                true => record.offset.value() < offset,
+                false => record.timestamp.0 < time,
+            })
     }
 
     /// Passes the kept tombstones of a former key, which have no row left to delete.

@@ -26,6 +26,9 @@ pub(super) struct CutNotes {
     /// Whether the backfill of a table without a key takes only the last record of each record key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) goes_by_record_keys: bool,
+    /// The timestamp of the last `TRUNCATE` that was read and left to a comparison.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) truncated_at_ms: Option<i64>,
 }
 
 /// The part of a fetch response for one partition.

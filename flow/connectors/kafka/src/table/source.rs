@@ -24,7 +24,7 @@ use thalweg_model::batch::{NewRecord, StoredBatch, Unpacked};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::KafkaTable;
-use super::change_events::{ChangeEvents, EventNotes};
+use super::change_events::{CAPTURE_AGAIN, ChangeEvents, EventNotes};
 use super::current_rows::CurrentRows;
 use super::decoder::{Decoded, Entry, RecordDecoder};
 use super::old_rows::OldRowCheck;
@@ -488,6 +488,7 @@ impl KafkaSource {
                     decoded.insert(offset, deletions);
                 } else if let Some(repairs) = &mut self.repairs {
                     repairs.on_truncation(&partition)?;
+                    self.partitions[index].notes.truncated_at_ms = Some(entries[at].0.timestamp.0);
                 }
             }
             if let Some(repairs) = &mut self.repairs {
@@ -548,9 +549,17 @@ impl KafkaSource {
             return Ok(());
         };
         let partition = &self.partitions[index].split.partition;
+        let others = self
+            .partitions
+            .iter()
+            .filter(|it| it.split.partition != *partition);
+        let emptied_at_ms = others.filter_map(|it| it.notes.truncated_at_ms).max();
+        let is_one_table = !self.table.layout.value.format.expects_several_tables();
         for (offset, cause) in std::mem::take(&mut decoded.rejected) {
             let entry = &entries[entries.partition_point(|it| it.0.offset.value() < offset)];
-            let key = entry.0.key.filter(|_| current.is_truncated(index, offset));
+            let is_truncated =
+                current.is_truncated(index, &entry.0) || Some(entry.0.timestamp.0) < emptied_at_ms;
+            let key = entry.0.key.filter(|_| is_one_table && is_truncated);
             let deletion = key.map(|key| events.deletion(partition, entry, key));
             match deletion.transpose()?.flatten() {
                 Some(row) => decoded.insert(offset, vec![row]),
@@ -615,7 +624,15 @@ impl KafkaSource {
             if is_captured_row && record.key.is_some() {
                 let offset = record.offset.unwrap_or_default();
                 let remedy = "Correct or delete that row in its database, and the job goes on at its next attempt";
-                return Err(format!("{partition} offset {offset}: {cause}. {remedy}").into());
+                return Err(format!(
+                    "{partition} offset {offset}: {cause}. {remedy}. {CAPTURE_AGAIN}"
+                )
+                .into());
+            } else if self.change_events.is_some() && self.table.wants_current_rows.get() {
+                let skipping = describe_bad_record(partition, record, cause);
+                return Err(
+                    format!("{skipping}. That loses their changes. {CAPTURE_AGAIN}").into(),
+                );
             }
             return Err(describe_bad_record(partition, record, cause).into());
         };

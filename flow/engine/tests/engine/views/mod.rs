@@ -94,6 +94,10 @@ impl View {
     fn new(columns: &str, query: &str) -> Self {
         let plan = Cluster::new(columns).plan(query).expect(query);
         assert!(plan.is_view(0), "{query}");
+        Self::of_plan(plan)
+    }
+
+    fn of_plan(plan: Plan) -> Self {
         Self {
             job: Job::of_plan(plan),
             table: BTreeMap::new(),

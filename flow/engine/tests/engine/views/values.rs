@@ -109,6 +109,57 @@ fn a_retracted_double_leaves_no_trace() {
 }
 
 #[test]
+fn a_sum_of_doubles_that_overflows_is_an_error() {
+    let mut view = View::new("x DOUBLE", "SELECT sum(x) FROM t");
+    let mut advised = View::new("x DOUBLE", "SELECT sum(x / 2) FROM t");
+    for view in [&mut view, &mut advised] {
+        view.set("t", 1, &[1e308.into()]);
+        view.set("t", 2, &[1e308.into()]);
+    }
+    assert_eq!((&*view.commit(), &*advised.commit()), ("", "1.0E308"));
+    let error = view.job.engine.blocking_error().unwrap();
+    assert!(error.contains("divide its terms"), "{error}");
+    view.job.restart(1);
+    view.set("t", 2, &[]);
+    assert_eq!(view.commit(), "1.0E308");
+}
+
+#[test]
+fn a_stored_sum_of_bigints_is_a_numeric_for_the_next_view() {
+    let whole = [("n".to_owned(), "numeric(whole)".to_owned())];
+    let of_sums = |query| {
+        let options =
+            ", 'source-type.n' = 'numeric(whole)', 'source-type.id' = 'numeric(whole)'".to_owned();
+        let cluster = Cluster {
+            options,
+            ..Cluster::new("n BIGINT, b BIGINT")
+        };
+        cluster.plan(query).unwrap()
+    };
+    for query in [
+        "SELECT sum(b) AS n, count(*) FROM t",
+        "SELECT sum(n) AS n FROM t",
+        "SELECT n, b FROM t",
+    ] {
+        let plan = of_sums(query);
+        assert_eq!(plan.source_types("v"), whole, "{query}");
+        assert_eq!(plan.sinks[0].table.columns[0].data_type, DataType::BigInt);
+    }
+    let plan = of_sums("SELECT id, round(n / 2, 1), b / 2 FROM t");
+    assert_eq!(plan.sinks[0].table.primary_key, [0]);
+    let mut view = View::of_plan(plan);
+    view.set("t", 1, &[3, 3].map(Value::Int));
+    assert_eq!(view.commit(), "1,1.5,1");
+}
+
+#[test]
+fn a_table_of_constants_has_the_meaning_of_its_query() {
+    let query = "SELECT round(avg(n), 1) FROM (VALUES (1), (2)) t (n)";
+    assert_eq!(View::new(NUMBERS, query).commit(), "1.5");
+    assert!(Cluster::new(NUMBERS).plan("SELECT now() AS made").is_ok());
+}
+
+#[test]
 fn an_exact_sum_is_rounded_once() {
     let mut rng = fastrand::Rng::with_seed(1);
     for _ in 0..5_000 {

@@ -133,7 +133,7 @@ fn define_tables(options: &TestOptions, script: &mut Script, inputs: &Files<'_>)
 fn changes(file: &Fixture, table: &Table, needs: &[Need], zone: Zone) -> Result<Vec<Vec<Row>>> {
     let reader = Reader::new(file, table, zone);
     let events = reader.events();
-    // A column that is missing beside an unknown one is misspelled, and must not pass for NULL.
+    // Only JSON leaves out NULL, and even there a column that is missing beside an unknown one is misspelled.
     let mut columns = table.columns.iter().zip(needs).zip(&reader.names);
     let lacking = columns.find(|((column, need), name)| {
         need.any()
@@ -141,10 +141,17 @@ fn changes(file: &Fixture, table: &Table, needs: &[Need], zone: Zone) -> Result<
             && column.metadata.is_none()
             && column.name != flow_sql::KEY_COLUMN
     });
-    if let (Some(((column, _), _)), Some(other), None) =
-        (lacking, reader.others().find(|it| *it != rows::OP), &events)
+    let other = reader.others().find(|it| *it != rows::OP);
+    let has_header = file.delimiter.is_some() && !file.records.is_empty();
+    if let (Some(((column, _), _)), None) = (lacking, &events)
+        && (has_header || other.is_some())
     {
-        return Err(format!("{}: it has `{other}`, but not column `{}` of `{}`; name that column, even if it is always NULL", file.file, column.name, table.name).into());
+        let has = other.map_or_else(|| "lacks".to_owned(), |it| format!("has `{it}`, but not"));
+        return Err(format!(
+            "{}: it {has} column `{}` of `{}`; name that column, even if it is always NULL",
+            file.file, column.name, table.name
+        )
+        .into());
     }
     let records = file.records.iter().map(|record| {
         let located = |cause| format!("{}:{}: {cause}", file.file, record.line);

@@ -46,8 +46,13 @@ fn changes_appended_rows(old: &Plan, new: &Plan) -> bool {
 }
 
 /// Fails unless a job still has this script. Deployments are written without a transaction.
-async fn check_script(registry: &Registry, job: &str, script: Option<&str>) -> Result<()> {
-    if Deployed::read(registry).await?.script(job) == script {
+fn check_script(jobs: &CompactedMap, job: &str, script: Option<&str>) -> Result<()> {
+    if jobs
+        .get::<Deployment>(job)?
+        .map(|it| it.script.text)
+        .as_deref()
+        == script
+    {
         return Ok(());
     }
     Err(format!("another statement or command has changed job '{job}' meanwhile, so this statement does not apply; repeat it with OR REPLACE if it should").into())
@@ -131,7 +136,8 @@ impl Change {
         if proposal.is_unchanged {
             self.notice(format!("job '{name}' is unchanged"));
         } else {
-            check_script(&registry, name, deployed.script(name)).await?;
+            let jobs = registry.read(jobs_topic()).await?;
+            check_script(&jobs, name, deployed.script(name))?;
             proposal.apply(&mut registry, cluster).await?;
             self.notice(format!(
                 "job '{name}' {}",
@@ -143,9 +149,10 @@ impl Change {
             ));
         }
         drop(turn);
-        let is_complete = self.await_start(&registry, name, owner.is_some()).await?;
-        check_script(&registry, name, Some(&script)).await?;
-        if is_complete {
+        if self
+            .await_start(&registry, name, Some(&script), owner.is_some())
+            .await?
+        {
             for (view, revision) in views {
                 self.await_rebuild(&registry, &view, revision).await?;
             }
@@ -177,7 +184,7 @@ impl Change {
             }
             advance([&mut jobs, &mut reports]).await?;
         }
-        if self.await_start(registry, view, false).await? {
+        if self.await_start(registry, view, None, false).await? {
             self.notice(format!("job '{view}' rebuilt"));
         }
         Ok(())
@@ -244,11 +251,12 @@ impl Change {
     }
 
     /// Waits until a worker has computed the table of the deployed version, so that the next statement
-    /// finds all its rows. Returns whether that has happened.
+    /// finds all its rows. Returns whether that has happened. Fails if the job loses its `own_script`.
     async fn await_start(
         &self,
         registry: &Registry,
         name: &str,
+        own_script: Option<&str>,
         is_replaced: bool,
     ) -> Result<bool> {
         let (mut jobs, mut reports) = (
@@ -257,6 +265,9 @@ impl Change {
         );
         let (mut progressed, mut progress, mut is_running) = (clock::now(), 0, false);
         while !self.messages.is_closed() {
+            if own_script.is_some() {
+                check_script(&jobs, name, own_script)?;
+            }
             let Some(deployment) = jobs.get::<Deployment>(name)?.filter(|it| !it.is_paused) else {
                 self.notice(format!(
                     "it stays paused; `{} resume {name}` starts it",

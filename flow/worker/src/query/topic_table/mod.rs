@@ -10,7 +10,6 @@ use flow_kafka::table::{TableFormat, registry};
 use flow_model::{DataType, Field, Need, SourceType, Value};
 use flow_plan::Column;
 use flow_query::{Chunk, Rows, Scan, Table};
-use flow_runtime::catalog::records::Records;
 use flow_runtime::catalog::sample::Sample;
 use flow_runtime::catalog::topic::{TIMESTAMP, TopicDefinition};
 use flow_runtime::catalog::{Rights, lock};
@@ -24,6 +23,7 @@ use thalweg_model::batch::Record;
 
 use super::change_table::{ChangeTable, SharedCopy};
 use super::job_table::with_way_around;
+use super::reading::Reading;
 use super::row_store::LazyStore;
 use scan::TopicScan;
 
@@ -35,7 +35,8 @@ const ADVICE: &str = "or repeat the query in this session, which now infers one"
 #[derive(Default)]
 pub(super) struct Learned {
     sample: Mutex<Sample>,
-    rows: SharedCopy,
+    /// The rows of its change events, without and with the metadata of their records.
+    rows: [SharedCopy; 2],
     has_changes: Mutex<bool>,
 }
 
@@ -46,10 +47,9 @@ impl Learned {
     }
 }
 
-/// A topic as queries read it.
+/// A topic as one query reads it.
 pub(super) struct TopicTable {
-    pub(super) records: Arc<Records>,
-    pub(super) topic: String,
+    reading: Arc<Reading>,
     learned: Arc<Learned>,
     format: TableFormat,
     fields: Vec<Field>,
@@ -62,14 +62,21 @@ pub(super) struct TopicTable {
 
 impl TopicTable {
     pub(super) async fn open(
-        records: Arc<Records>,
+        reading: Arc<Reading>,
         cluster: &ClusterConfig,
-        topic: &str,
         learned: Arc<Learned>,
         rights: Option<&Rights>,
         store: &Arc<LazyStore>,
     ) -> Result<Self> {
-        Sample::update(&learned.sample, &records, topic, SAMPLE_RECORDS).await?;
+        let (records, topic) = (&reading.records, reading.topic.as_str());
+        Sample::update_with(
+            &learned.sample,
+            records,
+            topic,
+            SAMPLE_RECORDS,
+            reading.states(),
+        )
+        .await?;
         let schemas = rights.map(Rights::schemas);
         let infer = || TopicDefinition::infer(topic, &learned.sample, cluster, schemas.as_ref());
         let definition = tokio::task::block_in_place(infer)?;
@@ -78,8 +85,7 @@ impl TopicTable {
         };
         let of_records = |table: flow_plan::Table| -> Result<Self> {
             Ok(Self {
-                records: Arc::clone(&records),
-                topic: topic.to_owned(),
+                reading: Arc::clone(&reading),
                 learned: Arc::clone(&learned),
                 format: TableFormat::parse(&table)?,
                 fields: table.columns.iter().map(Column::field).collect(),
@@ -97,8 +103,8 @@ impl TopicTable {
             Some(table) => Some(Arc::new(ChangeTable::new(
                 table,
                 definition.source_types,
-                Arc::clone(&learned.rows),
-                Arc::clone(&records),
+                learned.rows.clone(),
+                Arc::clone(&reading),
                 Arc::clone(store),
             ))),
             None => None,

@@ -16,6 +16,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use super::TopicTable;
 use super::decoder::ChunkDecoder;
 use crate::query::job_table::panicked;
+use crate::query::reading::End;
 use crate::query::spans::{Narrowing, Rounds, Span};
 
 /// Each lower bound on time costs a request to each leader. Only the earliest ones are looked up.
@@ -53,10 +54,10 @@ async fn narrow(table: &TopicTable, extent: &Extent, predicate: &Predicate) -> R
     }
 
     let partitions = BTreeSet::from_iter(spans.into_iter().map(|(index, _)| index));
-    let (partitions, client) = (Vec::from_iter(partitions), &table.records.client);
+    let (partitions, client) = (Vec::from_iter(partitions), &table.reading.records.client);
     for time in times.into_iter().take(TIME_LOOKUPS_MAX) {
         let at = OffsetAt::Time(Timestamp(time));
-        let starts = client.list_offsets(&table.topic, &partitions, at).await?;
+        let starts = client.list_offsets(&extent.topic, &partitions, at).await?;
         narrowing.starts.insert(time, starts);
     }
     Ok(narrowing.spans(predicate, &extent.ranges))
@@ -64,8 +65,8 @@ async fn narrow(table: &TopicTable, extent: &Extent, predicate: &Predicate) -> R
 
 impl TopicScan {
     pub(super) async fn start(table: Arc<TopicTable>, scan: Scan) -> flow_query::Result<Self> {
-        let records = &table.records;
-        let mut extent = records.extent(&table.topic, OffsetAt::Earliest).await?;
+        let records = &table.reading.records;
+        let mut extent = table.reading.extent(End::Stable).await?.clone();
         let spans = narrow(&table, &extent, &scan.predicate).await?;
         extent.ranges.clear();
 

@@ -131,3 +131,36 @@ SELECT id, generate_series(1, nullif(i, 100)) FROM t
 SELECT * FROM generate_series(DATE '2024-01-31', TIMESTAMP '2024-04-01', '1 month') g
 SET TIME ZONE 'Europe/Berlin'; SELECT * FROM generate_series(DATE '2024-03-30', '2024-04-01', '1 day') g
 SELECT count(*), sum(g) FROM generate_series(1, 20000) g
+-- One value and several candidates.
+SELECT id, r IN (0.1, 2.5), r NOT IN (0.1, 7), r IN (0.1), r IN (0.1, n), r IN (0.1, 2, f), r IN ('0.1', f), r IN (0.1, NULL), r IN (0.1, 1::float8), n IN (0.2::real, 3.3) FROM t
+SELECT id, r = ANY (ARRAY[0.1, 2]), r = ANY ('{0.1}'), CASE r WHEN 0.1 THEN 1 WHEN '0.1' THEN 2 END, nullif(r, 0.1), nullif('0.1', r), r BETWEEN 0 AND '0.1', r BETWEEN 0 AND 0.1, array_remove(ARRAY[r], 0.1) FROM t
+SELECT id, d IN ('2024-03-01 10:00', ts), d BETWEEN '2024-03-01 10:00' AND ts FROM t
+SELECT id, x IN (9007199254740993, f), x NOT BETWEEN f AND 9007199254740991.9, CASE x WHEN 9007199254740993 THEN 1 WHEN f THEN 2 END FROM (SELECT id, f, 9007199254740991 + id AS x FROM t) z
+-- Distinct values are sorted, and each group shows its own.
+SELECT array_agg(DISTINCT i), string_agg(DISTINCT s, ','), array_agg(DISTINCT ts ORDER BY ts DESC), array_agg(DISTINCT n / 3 ORDER BY n / 3 NULLS FIRST), (array_agg(DISTINCT h))[5], array_agg(DISTINCT s::char(3)) FROM t
+SELECT p, string_agg(DISTINCT s, NULL ORDER BY s DESC) FILTER (WHERE id = 5 OR NOT p), array_agg(DISTINCT i) FILTER (WHERE id > 6), array_agg(id) FROM (SELECT * FROM t ORDER BY id DESC) z GROUP BY p
+SELECT array_agg(DISTINCT x) FROM (VALUES (INTERVAL '1 day'), (INTERVAL '25 hours'), (INTERVAL '24 hours'), (INTERVAL '1 hour')) v (x)
+SELECT (array_agg(i))[1] FROM (SELECT * FROM t ORDER BY id DESC) z
+SELECT array_agg(DISTINCT -f) FROM t
+SELECT k, array_agg(DISTINCT x), sum(DISTINCT x) FROM (VALUES (1, 1.5), (2, 1.50), (2, 1.50)) v (k, x) GROUP BY k
+SELECT k, x, grouping(x), count(*) FROM (VALUES (1, 1.5), (2, 1.50), (2, NULL)) v (k, x) GROUP BY ROLLUP (k, x)
+SELECT x, p, count(*) FROM (SELECT -f AS x, p FROM t) z GROUP BY CUBE (x, p)
+-- The side that a shared column shows.
+WITH a AS (SELECT n + 1 AS k FROM t) SELECT k, a.* FROM (SELECT i AS k FROM t) z JOIN a USING (k)
+WITH a (k) AS (SELECT sum(n) FROM t GROUP BY id) SELECT * FROM (SELECT i AS k FROM t) z NATURAL JOIN (SELECT * FROM a) b
+WITH z AS (SELECT n + 0 AS k FROM t) SELECT k, count(*) FROM z JOIN (SELECT n / 1 AS k FROM t) a USING (k) GROUP BY k
+SELECT k FROM (SELECT i AS k FROM t) z JOIN (VALUES (3.00)) a (k) USING (k) JOIN (SELECT 3.0 AS k) b USING (k)
+SELECT k FROM (SELECT i AS k FROM t) z JOIN (SELECT n AS k FROM t UNION ALL SELECT 3.0) a USING (k)
+SELECT i FROM ((SELECT i FROM t) a FULL JOIN (SELECT h AS i FROM t) b USING (i))
+SELECT * FROM ((SELECT id, i FROM t) a RIGHT JOIN (SELECT h AS i FROM t) b USING (i)) z
+-- An alias in another case.
+SELECT -v AS V FROM (SELECT id AS v FROM t) z ORDER BY v
+SELECT -id AS ID FROM t ORDER BY ID + 0 LIMIT 2
+SELECT -id AS "ID" FROM t ORDER BY ID LIMIT 2
+SELECT id % 2 AS ID, count(*) FROM t GROUP BY ID
+SELECT DISTINCT ON (id) id % 2 AS ID FROM t
+SELECT s FROM t NATURAL JOIN (SELECT 1 AS ID) z
+SELECT id FROM t WHERE id IN (SELECT id FROM (SELECT 1 AS ID) z)
+-- Functions that Flink has under the same name.
+SELECT id, regexp_substr(s, '[[:alpha:]]+'), regexp_substr(s, '\w(\w)'), regexp_substr(s, '\yT.'), regexp_substr(s, '(?<=t)e') FROM t
+SELECT id, sha224(s::bytea), length(sha256(convert_to(s, 'UTF8'))), sha384('\x00ff')::text, encode(sha512(s::bytea), 'base64') FROM t

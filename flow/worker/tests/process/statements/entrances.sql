@@ -33,8 +33,8 @@ WITH Stock AS (SELECT * FROM dearest LIMIT 1) SELECT * FROM stock
 CREATE MATERIALIZED VIEW top AS WITH Stock AS (SELECT * FROM dearest LIMIT 1) SELECT item, item ISNULL AS unnamed FROM stock;
 SELECT item FROM top WHERE NOT unnamed
 
-CREATE MATERIALIZED VIEW mean AS SELECT avg(n) AS n FROM generate_series(1, 2) n;
-SELECT round(n, 1) FROM mean
+CREATE MATERIALIZED VIEW mean AS SELECT avg(n) AS n, sum(n::bigint) AS total FROM generate_series(1, 2) n;
+SELECT round(n, 1), total, round(total / 2, 1) AS half FROM mean WHERE total IN (3, 5, 7, 9) AND total > 2 AND total / 2 > 1 ORDER BY total LIMIT 1
 
 DROP MATERIALIZED VIEW mean;
 DROP MATERIALIZED VIEW top;

@@ -136,6 +136,13 @@ fn corrected_rows_and_changed_keys_leave_nothing_behind() {
         for view in ["early", "late"] {
             cluster.becomes(&format!("SELECT * FROM {view}_{topic}"), "50|111\n");
         }
+
+        // No record of the bad row's own key supersedes it.
+        send("c", None, Some((64, BAD)));
+        send("u", Some((64, BAD)), Some((128, 1)));
+        let advice = "capture the table into a new topic";
+        cluster.psql(&query).fails_with(advice);
+        cluster.becomes_with_notice(&format!("SELECT * FROM late_{topic}"), "50|111\n", advice);
     }
 }
 
@@ -159,11 +166,9 @@ fn a_truncate_removes_the_rows_that_have_had_bad_values() {
         cluster.becomes(&view, "11\n");
 
         cluster.flow(&format!("pause total_{topic}")).succeeds();
-        if partitions == 1 {
-            // Only the TRUNCATE corrects this row, and the view holds its predecessor.
-            change("d", Some((2, 1)), None);
-            change("c", None, Some((2, BAD)));
-        }
+        // Only the TRUNCATE corrects this row, and the view holds its predecessor.
+        change("d", Some((2, 1)), None);
+        change("c", None, Some((2, BAD)));
         send(&cluster, (topic, partitions - 1), "t", [None, None]);
         change("c", None, Some((3, 100)));
         cluster.flow(&format!("resume total_{topic}")).succeeds();
@@ -173,20 +178,24 @@ fn a_truncate_removes_the_rows_that_have_had_bad_values() {
 }
 
 #[test]
-fn the_times_of_debezium_and_kafka_connect_compare_as_times() {
+fn the_values_of_debezium_and_kafka_connect_compare_as_their_schemas_say() {
     let cluster = Cluster::start("");
     let columns = json!([
         {"field": "k", "type": "int32"},
         {"field": "t", "type": "int64", "name": "io.debezium.time.MicroTime"},
         {"field": "u", "type": "int32", "name": "org.apache.kafka.connect.data.Time"},
         {"field": "e", "type": "string", "name": "io.debezium.data.Enum"},
+        {"field": "j", "type": "string", "name": "io.debezium.data.Json"},
+        {"field": "p", "type": "string", "parameters": {"__debezium.source.column.type": "BPCHAR"}},
+        {"field": "m", "type": "string", "parameters": {"__debezium.source.column.type": "CITEXT"}},
     ]);
     let sides =
         ["before", "after"].map(|it| json!({"field": it, "type": "struct", "fields": columns}));
     for topic in ["events", "flat"] {
         cluster.broker.create(topic, 1);
         for (k, millis) in [(1, 28_800_000), (2, 36_000_250), (4, 72_000_000_i64)] {
-            let row = json!({"k": k, "t": millis * 1000, "u": millis, "e": "low"});
+            let row = json!({"k": k, "t": millis * 1000, "u": millis, "e": "low",
+                "j": format!("[{k},1.0]"), "p": "paid  ", "m": "Ann"});
             let (fields, payload) = match topic {
                 "flat" => (columns.clone(), row),
                 _ => (
@@ -201,14 +210,14 @@ fn the_times_of_debezium_and_kafka_connect_compare_as_times() {
         }
         let query = format!(
             "SELECT sum(k) FILTER (WHERE t < '9:00') AS a, sum(k) FILTER (WHERE u = '10:00:00.250' OR t = '8:00 pm') AS b,
-                max(t) - min(u) AS c FROM typed.{topic}"
+                max(t) - min(u) AS c, max(j::text) FILTER (WHERE j = '[2, 1]' AND p = 'paid' AND m = 'ANN') AS d FROM typed.{topic}"
         );
         cluster
             .psql(&format!("CREATE MATERIALIZED VIEW of_{topic} AS {query}"))
             .succeeds();
         cluster.becomes(
             &format!("{query}; SELECT * FROM of_{topic}"),
-            &"1|6|12:00:00\n".repeat(2),
+            &"1|6|12:00:00|[2,1.0]\n".repeat(2),
         );
         let greatest =
             |value: &str| cluster.psql(&format!("SELECT max({value}) FROM typed.{topic}"));

@@ -10,6 +10,7 @@ use thalweg_client::tables::DEFINITION;
 use super::{Cluster, PAYMENTS, REVENUE};
 use crate::broker::{batches, record};
 use crate::connectors::postgres::{Connection, Postgres};
+use crate::harness::wait_until;
 use crate::serving::{psql, url};
 
 #[test]
@@ -382,10 +383,22 @@ fn the_definitions_of_three_processes_all_count_or_are_refused() {
         definition.contains(&format!("<> 1{}", created[0])),
         "{definition}"
     );
-    cluster
-        .psql("CREATE OR REPLACE MATERIALIZED VIEW m AS SELECT id FROM t")
-        .succeeds();
-    cluster.becomes("SELECT * FROM m", "1\n");
+
+    // While no worker starts its job, a statement waits, and another one overtakes it.
+    let view =
+        |start: &str, n: u8| format!("{start} MATERIALIZED VIEW o AS SELECT id, {n} AS n FROM t");
+    cluster.worker.signal("STOP");
+    let first = psql(&urls[0], &view("CREATE", 5));
+    wait_until("the job is deployed", || {
+        first.stderr().contains("deployed")
+    });
+    let second = psql(&urls[1], &view("CREATE OR REPLACE", 6));
+    first.fails_with("repeat it with OR REPLACE");
+    cluster.worker.signal("CONT");
+    second.succeeds();
+    cluster.becomes("SELECT * FROM o", "1|6\n");
+    cluster.psql(&view("CREATE OR REPLACE", 5)).succeeds();
+    cluster.becomes("SELECT * FROM o", "1|5\n");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The statements that create, fill, replace and drop tables, in the shell, in `psql` and through
 //! the console's route.
 
+mod attempts;
 mod console;
 mod entrances;
 mod failures;

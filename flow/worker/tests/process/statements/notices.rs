@@ -114,21 +114,100 @@ fn a_scan_that_begins_after_the_notices_reads_no_incomplete_table() {
     let (client, connection) = runtime.block_on(connecting).unwrap();
     runtime.spawn(connection);
 
-    // The cursor of a prepared statement reads nothing until it is fetched.
-    runtime.block_on(client.batch_execute("BEGIN")).unwrap();
-    for name in ["paused", "emptied"] {
-        let declare = format!("DECLARE {name} CURSOR FOR {total}");
-        runtime.block_on(client.execute(&declare, &[])).unwrap();
-    }
-    let fetch = |name: &str| -> Result<Option<String>, tokio_postgres::Error> {
+    // The second step of such a cursor reads nothing until it is fetched.
+    let declare = |name: &str, first: &str, second: &str| {
+        let sql = format!(
+            "DECLARE {name} CURSOR WITH HOLD FOR WITH RECURSIVE r (k, n) AS (SELECT 0, a FROM ({first}) s (a)
+             UNION ALL SELECT k + 1, b FROM r, ({second}) t (b) WHERE k = 0) SELECT n FROM r"
+        );
+        runtime.block_on(client.execute(&sql, &[])).unwrap();
+    };
+    let fetch = |name: &str| -> Result<Vec<String>, tokio_postgres::Error> {
         let messages = runtime.block_on(client.simple_query(&format!("FETCH ALL FROM {name}")))?;
-        Ok(messages.iter().find_map(|it| match it {
+        let values = messages.iter().filter_map(|it| match it {
             SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
             _ => None,
-        }))
+        });
+        Ok(values.collect())
     };
+
+    // All scans of a table see one commit, although another query has seen the next.
+    let insert = |k: u8| {
+        let key = format!(r#"{{"k":{k}}}"#);
+        let value = format!(r#"{{"before":null,"after":{{"k":{k},"cents":1000}},"op":"c"}}"#);
+        for (topic, key) in [("keyed", Some(key.as_bytes())), ("keyless", None)] {
+            cluster.broker.send(batches(
+                topic,
+                0,
+                [NewRecord {
+                    key,
+                    ..record(&value)
+                }],
+            ));
+        }
+    };
+    cluster.broker.create("keyed", 1);
+    cluster.broker.create("keyless", 1);
+    insert(1);
+    let sum = |rows: &str| format!("SELECT sum(cents)::bigint FROM {rows}");
+    let scans = [
+        ("revenue", "revenue.revenue"),
+        ("payments", "payments"),
+        ("topics.payments", "topics.payments"),
+        ("typed.keyed", "typed.keyed"),
+        ("typed.keyless", "typed.keyless WHERE k > 0"),
+    ];
+    for (at, (first, second)) in scans.into_iter().enumerate() {
+        declare(&format!("twice{at}"), &sum(first), &sum(second));
+    }
+    declare("late", "SELECT 0::bigint", &sum("revenue"));
+    insert(2);
+    cluster
+        .psql("INSERT INTO payments VALUES ('north', 1000)")
+        .succeeds();
+    for (at, (_, second)) in scans.into_iter().enumerate() {
+        cluster.becomes(&sum(second), "2000\n");
+        assert_eq!(
+            fetch(&format!("twice{at}")).unwrap(),
+            ["1000"; 2],
+            "{second}"
+        );
+    }
+    assert_eq!(fetch("late").unwrap(), ["0", "2000"]);
+
+    for name in ["paused", "emptied"] {
+        declare(name, "SELECT 0::bigint", total);
+    }
     cluster.flow("pause revenue").succeeds();
-    assert_eq!(fetch("paused").unwrap().as_deref(), Some("2"));
+    assert_eq!(fetch("paused").unwrap(), ["0", "2"]);
+
+    // A query waits for the backfill of `waiting` while `revenue` gets a second notice, which another
+    // query sees first.
+    let state = cluster.entry("revenue", STATE);
+    let mut worse = state.clone();
+    worse["caveats"]["has_set_aside"] = true.into();
+    let backfill = serde_json::json!({"at_ms": i64::MAX, "caveats": {"incomplete": "backfill"}});
+    cluster.broker.create("waiting", 1);
+    declare("untold", "SELECT 0::bigint", total);
+    wait_until("the state changes within the wait", || {
+        cluster.set_entry("revenue", STATE, &state);
+        cluster.set_entry("waiting", STATE, &backfill);
+        let mut query = cluster.psql(&format!("SELECT ({total}) + count(*) FROM waiting"));
+        cluster.becomes_with_notice(total, "2\n", "is paused");
+        cluster.set_entry("revenue", STATE, &worse);
+        cluster.becomes_with_notice(total, "2\n", "has set bad records aside");
+        cluster.set_entry("waiting", STATE, &Value::Null);
+        assert_eq!((query.exit_code(), &*query.stdout()), (Some(0), "2\n"));
+        let notices = query.stderr();
+        let is_in_time = !notices.contains("`waiting`");
+        assert!(
+            !is_in_time || notices.contains("has set bad records aside"),
+            "{notices}"
+        );
+        is_in_time
+    });
+    assert_eq!(fetch("untold").unwrap_err().code().unwrap().code(), "40001");
+    cluster.set_entry("revenue", STATE, &state);
 
     let script = format!("CREATE TABLE {REVENUE}");
     cluster.workspace.write("revenue.sql", script);
@@ -187,6 +266,9 @@ fn a_table_without_a_stored_state_does_not_pass_for_current() {
     // Apache Kafka stores no entries, and the name of a captured topic also means its rows.
     deploy("shop", "postgres");
     cluster.becomes("SELECT id FROM shop", "7\n");
+    let views = "CREATE MATERIALIZED VIEW ids AS SELECT sum(id) AS v FROM shop;
+        CREATE MATERIALIZED VIEW cents AS SELECT sum(cents) AS v FROM revenue";
+    cluster.psql(views).succeeds();
     cluster.flow("pause shop").succeeds();
     for key in [DEFINITION, STATE] {
         cluster.set_entry("shop", key, &Value::Null);
@@ -194,6 +276,24 @@ fn a_table_without_a_stored_state_does_not_pass_for_current() {
     let (rows, notices) = read("", "SELECT id FROM shop");
     assert_eq!(rows, "id\n7\n");
     assert!(notices.contains("job 'shop' is paused"), "{notices}");
+
+    // A worker stores the states of such jobs at its start, for every reader of the views on top.
+    cluster.flow("pause revenue").succeeds();
+    cluster.set_entry("revenue", STATE, &Value::Null);
+    let _upgraded = cluster.flow("worker --state-dir second");
+    for (view, job, rows) in [("ids", "shop", "v\n7\n"), ("cents", "revenue", "v\n1000\n")] {
+        let read = || read(" --pool other", &format!("SELECT v FROM {view}"));
+        wait_until("the view has the notice", || {
+            read()
+                .1
+                .lines()
+                .any(|it| it.contains(&format!("job '{job}'")) && it.contains("is paused"))
+        });
+        cluster.flow(&format!("resume {job}")).succeeds();
+        wait_until("the notice ends", || {
+            read() == (rows.to_owned(), String::new())
+        });
+    }
 }
 
 #[test]

@@ -119,7 +119,8 @@ fn a_value_that_no_longer_exists_stops_neither_a_query_nor_a_view() {
     let cluster = Cluster::start("");
     let server = Postgres::start(
         "CREATE TABLE t (id int PRIMARY KEY, n numeric(6, 2));
-         INSERT INTO t VALUES (1, 'NaN'), (2, 'NaN'), (3, 1.25)",
+         INSERT INTO t VALUES (1, 'NaN'), (2, 'NaN'), (3, 1.25);
+         CREATE TABLE log (n numeric(6, 2)); ALTER TABLE log REPLICA IDENTITY FULL; INSERT INTO log VALUES (1)",
     );
     let source = format!(
         "meta: {{name: shop, type: postgres-source, topic: shop}}\n\
@@ -154,6 +155,32 @@ fn a_value_that_no_longer_exists_stops_neither_a_query_nor_a_view() {
     theirs.sql("ALTER TABLE t ALTER n TYPE int");
     cluster.becomes(&total, "4|2\n");
     cluster.becomes("SELECT * FROM total", "4|2\n");
+
+    // Without a key, no record supersedes the bad one, so the errors advise a new topic.
+    let capture = |name: &str, rows: &str| {
+        cluster.workspace.write(
+            "log.yaml",
+            source.replace("shop", name).replace("[t]", "[log]"),
+        );
+        cluster.flow("deploy log.yaml").succeeds();
+        let query = format!(r#"SELECT sum(n) AS v FROM typed."{name}.public.log""#);
+        cluster.becomes(&query, rows);
+        cluster
+            .psql(&format!(
+                "CREATE OR REPLACE MATERIALIZED VIEW logged AS {query}"
+            ))
+            .succeeds();
+        cluster.becomes("SELECT * FROM logged", rows);
+        query
+    };
+    let (query, advice) = (
+        capture("first", "1.00\n"),
+        "capture the table into a new topic",
+    );
+    theirs.sql("UPDATE log SET n = 'NaN'; UPDATE log SET n = 2");
+    cluster.becomes_with_notice("SELECT * FROM logged", "1.00\n", advice);
+    cluster.psql(&query).fails_with(advice);
+    capture("second", "2.00\n");
 }
 
 #[test]
