@@ -204,7 +204,7 @@ fn disconnect_during_topic_creation_leaves_a_replayable_metadata_log() {
 fn a_coordinator_loads_its_offsets_once_they_can_be_read_again() {
     let (dir, mut broker) = start(&[]);
     produce(&mut broker.connect(), &mut Records::new(), 3);
-    let has_committed = |member: &Member| member.acknowledged.get(&0) == Some(&3);
+    let has_committed = |member: &Member| member.seen.acknowledged.get(&0) == Some(&3);
     Member::new("g", "t", 1).consume(broker.port, has_committed);
     assert!(broker.terminate().success());
 
@@ -212,7 +212,7 @@ fn a_coordinator_loads_its_offsets_once_they_can_be_read_again() {
     let broker = Broker::start(dir.path());
     let fault = SyscallFault::inject(&broker, "pread64,preadv2", "error=ENOMEM");
     let mut client = broker.connect();
-    let offsets = std::thread::spawn(move || committed(&mut client, "g", "t", 1));
+    let offsets = thread::spawn(move || committed(&mut client, "g", "t", 1));
     let has_failed = eventually(|| broker.log().contains("cannot load its partition"));
     assert!(has_failed, "{}", broker.log());
 
