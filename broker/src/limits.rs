@@ -169,6 +169,12 @@ pub(crate) const VALIDATION_JOBS_MAX: usize = COLD_READERS_MAX / 2;
 /// The topics that are created or reconfigured without a pause, at about 0.1 ms each.
 pub(crate) const TOPICS_PER_STEP: usize = 200;
 
+/// A Produce request with more partitions than this is decoded in one step and appended in another.
+pub(crate) const INLINE_PRODUCE_PARTITIONS_MAX: usize = 2_000;
+
+/// A larger request is decoded, authorized and handled in separate steps.
+pub(crate) const INLINE_REQUEST_BYTES_MAX: usize = 64 << 10;
+
 /// A response with more entries than this is encoded on another thread.
 pub(crate) const INLINE_RESPONSE_ENTRIES_MAX: usize = 20_000;
 

@@ -4,11 +4,11 @@
 //! real leaders. Fluvio's producers would drop a batch that a former leader refuses. A List request
 //! shows the real leaders.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use thalweg_metadata::config::{ConfigLayers, TopicCompression, TopicConfig};
+use thalweg_metadata::config::{ConfigLayers, ConfigResource, TopicCompression, TopicConfig};
 use thalweg_metadata::image::TopicImage;
 use thalweg_metadata::start::Address;
 use thalweg_model::BrokerId;
@@ -98,8 +98,14 @@ fn summaries(fluvio: &FluvioApi, rights: Option<&Rights>) -> Vec<TopicSummary> {
         fluvio.cluster.static_configs(),
     );
     let allows = |operation, name: &str| rights.is_none_or(|rights| rights.topic(operation, name));
+    // Resolving a config is the most costly part, and most topics have the same overrides.
+    let mut configs = BTreeMap::new();
     let summary = |topic: &Arc<TopicImage>| {
-        let mut summary = summary(topic, &layers.topic_config(&topic.name));
+        let overrides = image.configs(&ConfigResource::Topic((&*topic.name).into()));
+        let config = configs
+            .entry(overrides)
+            .or_insert_with(|| layers.topic_config_of(overrides));
+        let mut summary = summary(topic, config);
         // The codec stays: producers need it.
         if !allows(Operation::DescribeConfigs, &topic.name) {
             (summary.cleanup, summary.storage) = (None, None);

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::Either;
 use thalweg_wire::frame::response_frame;
 use thalweg_wire::header::RequestHeader;
 use thalweg_wire::{Request, Response};
@@ -17,9 +18,10 @@ use super::audit::denials::{DenialSink, Denials};
 pub(super) use super::client::Client;
 use super::inspect::Inspection;
 use super::rights::Rights;
-use crate::limits::INLINE_RESPONSE_ENTRIES_MAX;
+use crate::limits::{INLINE_REQUEST_BYTES_MAX, INLINE_RESPONSE_ENTRIES_MAX};
 use crate::net::piece::Piece;
 use crate::records::write::Order;
+use crate::task::pause;
 use crate::telemetry::audit::Actor;
 
 /// The action that the connection takes for a completed request.
@@ -217,9 +219,9 @@ impl Call {
     }
 
     /// Decodes and authorizes the request, then runs an asynchronous handler.
-    pub(crate) fn respond_later<R, F>(self, handle: impl FnOnce(R, Caller) -> F) -> Reply
+    pub(crate) fn respond_later<R, F>(self, handle: impl FnOnce(R, Caller) -> F + 'static) -> Reply
     where
-        R: Authorize<Response: Send + 'static>,
+        R: Authorize<Response: Send + 'static> + 'static,
         F: Future<Output = R::Response> + 'static,
     {
         self.respond_large(handle, |_| 0)
@@ -228,42 +230,66 @@ impl Call {
     /// The same for a response that may have so many `entries` that another thread has to encode it.
     pub(crate) fn respond_large<R, F>(
         self,
-        handle: impl FnOnce(R, Caller) -> F,
+        handle: impl FnOnce(R, Caller) -> F + 'static,
         entries: fn(&R::Response) -> usize,
     ) -> Reply
     where
-        R: Authorize<Response: Send + 'static>,
+        R: Authorize<Response: Send + 'static> + 'static,
         F: Future<Output = R::Response> + 'static,
     {
-        match self.decode::<R>() {
-            Ok((mut request, caller, header)) => {
-                let complete = match permission::authorize(&mut request, &caller) {
-                    Authorization::Granted => None,
-                    Authorization::Partial(complete) => Some(complete),
-                    Authorization::Denied(response) => {
-                        return Reply::Now(caller.respond(&response, &header, true));
-                    }
-                };
-                let future = handle(request, caller.clone());
-                Reply::later(async move {
-                    let mut response = future.await;
-                    if let Some(complete) = complete {
-                        complete(&mut response);
-                    }
-                    if entries(&response) <= INLINE_RESPONSE_ENTRIES_MAX {
-                        return caller.respond(&response, &header, false);
-                    }
-                    if let Some(denials) = &caller.denials {
-                        denials.settle(&response, false);
-                    }
-                    caller.kafka.metrics.requests.record_errors(&response);
-                    let (version, id) = (header.version, header.correlation_id);
-                    encode_elsewhere(Box::new(move || Outcome::encoded(&response, version, id)))
-                        .await
-                })
+        let is_large = self.body.len() > INLINE_REQUEST_BYTES_MAX && self.peer.login.is_complete();
+        let (mut request, caller, header) = match self.decode::<R>() {
+            Ok(decoded) => decoded,
+            Err(outcome) => return Reply::Now(outcome),
+        };
+        let start = move |caller: &Caller| {
+            let complete = match permission::authorize(&mut request, caller) {
+                Authorization::Granted => None,
+                Authorization::Partial(complete) => Some(complete),
+                Authorization::Denied(response) => return Err(Box::new(response)),
+            };
+            Ok((handle(request, caller.clone()), complete))
+        };
+        // A step of a login must run before the connection reads its next request.
+        let start = if is_large {
+            Either::Left(start)
+        } else {
+            Either::Right(start(&caller))
+        };
+        Reply::later(async move {
+            pause_if(is_large).await;
+            let started = match start {
+                Either::Left(start) => start(&caller),
+                Either::Right(started) => started,
+            };
+            let (future, complete) = match started {
+                Ok(started) => started,
+                Err(denial) => return caller.respond(&*denial, &header, true),
+            };
+            pause_if(is_large).await;
+            let mut response = future.await;
+            if let Some(complete) = complete {
+                pause().await;
+                complete(&mut response);
             }
-            Err(outcome) => Reply::Now(outcome),
-        }
+            let is_inline = entries(&response) <= INLINE_RESPONSE_ENTRIES_MAX;
+            pause_if(is_large || !is_inline).await;
+            if is_inline {
+                return caller.respond(&response, &header, false);
+            }
+            if let Some(denials) = &caller.denials {
+                denials.settle(&response, false);
+            }
+            caller.kafka.metrics.requests.record_errors(&response);
+            let (version, id) = (header.version, header.correlation_id);
+            encode_elsewhere(Box::new(move || Outcome::encoded(&response, version, id))).await
+        })
+    }
+}
+
+async fn pause_if(is_large: bool) {
+    if is_large {
+        pause().await;
     }
 }
 

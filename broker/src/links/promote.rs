@@ -100,11 +100,9 @@ impl Links {
     ) -> Result<Vec<Arc<MirrorSet>>, Refusal> {
         let image = self.cluster.image();
         let mut mirrors: Vec<_> = image.mirrors_of(&link.name).cloned().collect();
-        if let Some(name) = request
-            .topics
-            .iter()
-            .find(|name| mirrors.iter().all(|mirror| *mirror.name != ***name))
-        {
+        let known: BTreeSet<&str> = mirrors.iter().map(|mirror| &*mirror.name).collect();
+        let named: BTreeSet<&str> = request.topics.iter().map(|name| &**name).collect();
+        if let Some(name) = named.difference(&known).next() {
             return Err(invalid(format!(
                 "link '{}' has no topic '{name}'",
                 link.name
@@ -116,8 +114,7 @@ impl Links {
         }
         mirrors.retain(|mirror| {
             matches!(mirror.state, MirrorState::Mirroring | MirrorState::Failed)
-                && (request.topics.is_empty()
-                    || request.topics.iter().any(|name| **name == *mirror.name))
+                && (named.is_empty() || named.contains(&*mirror.name))
         });
         Ok(mirrors)
     }

@@ -28,7 +28,7 @@ use crate::errors;
 use crate::limits::SHARE_FETCH_BYTES_MAX;
 use crate::net::ConnectionId;
 use crate::records::read::cursor::Cursor;
-use crate::task::spawn_local;
+use crate::task::{pause, spawn_local};
 
 /// How many reads of the log one request may make while they find no record to deliver.
 const READS_MAX: usize = 16;
@@ -137,6 +137,7 @@ impl Shares {
             }
             drop(entry);
             self.evict_if_unused(&key);
+            pause().await;
         }
     }
 

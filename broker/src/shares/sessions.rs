@@ -89,10 +89,11 @@ impl Sessions {
 
     /// Whether some member reads a partition for its group.
     pub(super) fn read(&self, key: &ShareKey) -> bool {
-        let mut sessions = self.0.iter();
-        sessions.any(|((group, _), session)| {
-            *group == key.group && session.partitions.contains(&(key.topic, key.partition))
-        })
+        let first = (key.group.clone(), MemberId::from(""));
+        self.0
+            .range(first..)
+            .take_while(|((group, _), _)| *group == key.group)
+            .any(|(_, session)| session.partitions.contains(&(key.topic, key.partition)))
     }
 
     /// Whether a session has checked a partition for an offset reset.

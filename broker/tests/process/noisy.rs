@@ -12,7 +12,9 @@ use thalweg_wire::messages::{
     FindCoordinatorRequest, ProduceRequest,
 };
 
-use crate::harness::{Broker, batch, eventually, fetch_request, produce_request};
+use crate::harness::{
+    Broker, batch, eventually, fetch_request, produce_request, topic_produce_data,
+};
 use crate::metrics::MetricsPage;
 use crate::trio::{COMBINED, TestCluster, create};
 
@@ -82,13 +84,54 @@ fn produce_for_recompression(leader: &Broker) {
                 .eq((0..BATCHES).flat_map(|number| [number; RECORDS]))
         );
     }
-    let mut fetched = client.call(&fetch_request("t", 0, 0), 11).unwrap();
+    let mut fetched = client.call(&fetch_request("t", 0, 2), 11).unwrap();
     let first =
         StoredBatch::split_first(fetched.responses[0].partitions[0].records.as_mut().unwrap());
     assert_eq!(
         first.unwrap().header().attributes.compression(),
         Some(Compression::Gzip)
     );
+}
+
+/// A request for thousands of partitions takes several steps, and the next one stays behind it.
+fn produce_wide_then_narrow(leader: &Broker) {
+    const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
+    const UNKNOWN_TOPICS: usize = 2_500;
+    let values = [b"wide".to_vec(), b"narrow".to_vec()];
+    let records = batch(&values[..1], None);
+    let mut wide = produce_request("t", 0, records.clone());
+    let unknown = |number| topic_produce_data(&format!("unknown.{number}"), 0, records.clone());
+    wide.topic_data.extend((0..UNKNOWN_TOPICS).map(unknown));
+    let narrow = produce_request("t", 0, batch(&values[1..], None));
+
+    let mut client = leader.connect();
+    client.send(&wide, 9).unwrap();
+    client.send(&narrow, 9).unwrap();
+    for (offset, refused) in [(0, UNKNOWN_TOPICS), (1, 0)] {
+        let response = client.receive_response::<ProduceRequest>(9).unwrap();
+        let parts = response
+            .responses
+            .iter()
+            .flat_map(|it| &it.partition_responses);
+        let results = Vec::from_iter(parts.map(|it| (it.error_code, it.base_offset)));
+        assert_eq!(results[0], (0, offset));
+        assert_eq!(
+            results[1..],
+            vec![(UNKNOWN_TOPIC_OR_PARTITION, -1); refused]
+        );
+    }
+    let stored = client.read_all("t", 0).unwrap();
+    assert_eq!(Vec::from_iter(stored.iter().map(|it| &it.1[..])), values);
+}
+
+/// A request for very many groups is decoded, handled and encoded in separate steps.
+fn find_many_coordinators(broker: &Broker) {
+    let request = FindCoordinatorRequest {
+        coordinator_keys: (0..21_000).map(|it| Str::from(format!("g{it}"))).collect(),
+        ..FindCoordinatorRequest::default()
+    };
+    let found = broker.connect().call(&request, 4).unwrap().coordinators;
+    assert!(found.iter().map(|it| &it.key).eq(&request.coordinator_keys));
 }
 
 /// Members join by a pattern, each on its own connection, until they share all topics evenly.
@@ -168,8 +211,10 @@ fn busy_clients_cause_no_election_and_no_duplicate() {
     let before = disturbances(&cluster);
 
     create_topics(leader, TOPICS, 1);
+    produce_wide_then_narrow(leader);
     produce_for_recompression(leader);
     form_group(&cluster);
+    find_many_coordinators(leader);
     describe_in_a_burst(leader);
     assert_eq!(disturbances(&cluster), before);
     assert!(

@@ -104,7 +104,7 @@ pub(super) fn extract(writer: &Writer, request: &mut WriteRequest) -> Vec<Deferr
     let transactional = request.produce.transactional_id.is_some();
     for (at, topic) in request.produce.topics.iter_mut().enumerate() {
         let route = writer.route(&topic.topic);
-        let Some(route) = route.filter(|_| !request.forbidden.contains(&at)) else {
+        let Some(route) = route.filter(|_| request.forbidden.binary_search(&at).is_err()) else {
             continue;
         };
         let rules = &route.rules;

@@ -45,7 +45,7 @@ use crate::clock::Clock;
 use crate::cluster::{Cluster, TopicRoute};
 use crate::coordinators::Coordinators;
 use crate::environment::Environment;
-use crate::limits::VALIDATION_JOBS_MAX;
+use crate::limits::{INLINE_PRODUCE_PARTITIONS_MAX, VALIDATION_JOBS_MAX};
 use crate::memory::MemoryLimit;
 use crate::metrics::Metrics;
 use crate::partition::Partitions;
@@ -84,7 +84,7 @@ pub(crate) struct Writer {
 #[derive(Debug)]
 pub(crate) struct WriteRequest {
     pub(crate) produce: Produce,
-    /// Indexes of the topics that the principal may not write to.
+    /// Indexes of the topics that the principal may not write to, in ascending order.
     pub(crate) forbidden: Vec<usize>,
     /// The batch summaries that a network thread has computed.
     pub(crate) summaries: Summaries,
@@ -100,8 +100,8 @@ pub(crate) struct WriteRequest {
 pub(crate) enum Submitted {
     /// The order of its batches is fixed.
     Ordered(Ordered),
-    /// It waits for validation, the transaction coordinator or room in a transform queue. The
-    /// sender is dropped only at shutdown.
+    /// It waits for validation, its turn, the transaction coordinator or room in a transform queue.
+    /// The sender is dropped only at shutdown.
     Deferred(Order, oneshot::Receiver<Ordered>),
 }
 
@@ -170,12 +170,16 @@ impl Writer {
     /// Validates and appends the batches of a request.
     pub(crate) fn write(self: &Rc<Self>, mut request: WriteRequest) -> Submitted {
         let deferred = deferred_validation::extract(self, &mut request);
-        if !deferred.is_empty() {
+        let topics = request.produce.topics.iter();
+        let partitions: usize = topics.map(|topic| topic.partitions.len()).sum();
+        if !deferred.is_empty() || partitions > INLINE_PRODUCE_PARTITIONS_MAX {
             let (writer, order) = (Rc::clone(self), Order::default());
             return self.defer(order.clone(), async move {
                 let (validated, spent) = deferred_validation::validate_all(&writer, deferred).await;
-                order.0.validation_time.set(spent);
-                Plan::new(&writer, request, validated)
+                let start = Instant::now();
+                let plan = Plan::new(&writer, request, validated);
+                order.0.validation_time.set(spent + start.elapsed());
+                plan
             });
         }
 

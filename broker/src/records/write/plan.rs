@@ -83,7 +83,7 @@ impl Plan {
 
         for (topic_at, topic) in produce.topics.into_iter().enumerate() {
             let route = writer.route(&topic.topic);
-            let is_forbidden = request.forbidden.contains(&topic_at);
+            let is_forbidden = request.forbidden.binary_search(&topic_at).is_ok();
             let mut check = |at, partition: ProducePartition| {
                 if is_forbidden {
                     return Err(Rejection::code(ErrorCode::TopicAuthorizationFailed));

@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use thalweg_model::batch::ProducerStamp;
-use thalweg_model::{ProducerEpoch, ProducerId, Tick};
+use thalweg_model::{ProducerEpoch, ProducerId, Tick, Uuid};
+use thalweg_wire::Str;
 use thalweg_wire::produce::TopicRef;
 
 use super::sequences::is_before;
@@ -26,15 +27,22 @@ const REFUSED_MAX: usize = 10_000;
 /// The first refused batch of each producer and partition.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
-    /// By producer and partition index. A list suffices, because one producer has few topics.
-    refused: BTreeMap<(ProducerId, i32), Vec<Refused>>,
-    count: usize,
+    refused: BTreeMap<Key, Refused>,
     newest: Tick,
+}
+
+/// A producer, a partition's index, and either the id or the name of its topic.
+type Key = (ProducerId, i32, Uuid, Str);
+
+fn key(producer: ProducerId, topic: &TopicRef, index: i32) -> Key {
+    match topic {
+        TopicRef::Name(name) => (producer, index, Uuid::NIL, name.clone()),
+        TopicRef::Id(id) => (producer, index, *id, Str::default()),
+    }
 }
 
 #[derive(Debug)]
 struct Refused {
-    topic: TopicRef,
     epoch: ProducerEpoch,
     sequence: i32,
     at: Tick,
@@ -49,32 +57,22 @@ impl Refusals {
     /// Records that a batch failed with a retriable error.
     pub(super) fn record(&mut self, batch: ProducerStamp, topic: &TopicRef, index: i32, now: Tick) {
         self.expire(now);
-        if self.count == REFUSED_MAX {
+        if self.refused.len() == REFUSED_MAX {
             return;
         }
 
         self.newest = now;
-        let refused = self.refused.entry((batch.id, index)).or_default();
-        match refused.iter_mut().find(|refused| refused.topic == *topic) {
-            Some(known) => {
-                if known.epoch != batch.epoch || !is_before(known.sequence, batch.base_sequence) {
-                    (known.epoch, known.sequence) = (batch.epoch, batch.base_sequence);
-                }
-                known.at = now;
-            }
-            None => {
-                self.count += 1;
-                refused.push(Refused {
-                    topic: match topic {
-                        TopicRef::Name(name) => TopicRef::Name(name.detached()),
-                        TopicRef::Id(id) => TopicRef::Id(*id),
-                    },
-                    epoch: batch.epoch,
-                    sequence: batch.base_sequence,
-                    at: now,
-                });
-            }
+        let (producer, index, id, name) = key(batch.id, topic, index);
+        let entry = self.refused.entry((producer, index, id, name.detached()));
+        let known = entry.or_insert(Refused {
+            epoch: batch.epoch,
+            sequence: batch.base_sequence,
+            at: now,
+        });
+        if known.epoch != batch.epoch || !is_before(known.sequence, batch.base_sequence) {
+            (known.epoch, known.sequence) = (batch.epoch, batch.base_sequence);
         }
+        known.at = now;
     }
 
     /// The sequence number of the refused batch that has to come before this one, if there is one.
@@ -86,35 +84,27 @@ impl Refusals {
         now: Tick,
     ) -> Option<i32> {
         self.expire(now);
-        let refused = self.refused.get_mut(&(batch.id, index))?;
-        let at = refused.iter().position(|refused| refused.topic == *topic)?;
-        let first = &refused[at];
+        let key = key(batch.id, topic, index);
+        let first = self.refused.get(&key)?;
         let overtakes = first.epoch == batch.epoch
             && is_before(first.sequence, batch.base_sequence)
             && now.since(first.at) < RETENTION;
         if overtakes {
             return Some(first.sequence);
         }
-        refused.swap_remove(at);
-        self.count -= 1;
-        if refused.is_empty() {
-            self.refused.remove(&(batch.id, index));
-        }
+        self.refused.remove(&key);
         None
     }
 
     fn expire(&mut self, now: Tick) {
         if now.since(self.newest) >= RETENTION {
             self.refused.clear();
-            self.count = 0;
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use thalweg_wire::Str;
-
     use super::*;
 
     fn batch(epoch: i16, sequence: i32) -> ProducerStamp {

@@ -103,7 +103,7 @@ impl TxnProducer {
             topic: TopicName::from(topic),
             partition: PartitionIndex(partition),
         };
-        let mut add = AddPartitions {
+        let add = AddPartitions {
             id: self.id.clone(),
             identity,
             partitions: [partition.clone()].into(),
@@ -122,7 +122,7 @@ impl TxnProducer {
                 return Err(Rejection::code(ErrorCode::InvalidProducerIdMapping));
             }
             Some(pending_txn) => {
-                pending_txn.add.partitions.append(&mut add.partitions);
+                pending_txn.add.partitions.extend(add.partitions);
                 pending_txn.batches.push((index, partition));
             }
             None => {
@@ -260,16 +260,15 @@ impl Plan {
         if refused.is_empty() {
             return;
         }
-        let indexes: Vec<usize> = refused.keys().copied().collect();
+        let batches = std::mem::take(&mut self.batches).into_iter().enumerate();
+        let kept = batches.filter(|(index, _)| !refused.contains_key(index));
+        self.batches = kept.map(|(_, batch)| batch).collect();
         let parts = self.topics.iter_mut().flat_map(|(_, parts)| parts);
         let appended = parts.filter(|(_, part)| matches!(part, Part::Appended { .. }));
         for (index, (_, part)) in appended.enumerate() {
             if let Some(rejection) = refused.remove(&index) {
                 *part = Part::Refused(rejection);
             }
-        }
-        for index in indexes.into_iter().rev() {
-            self.batches.remove(index);
         }
     }
 

@@ -30,7 +30,7 @@ const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 
 fn handle(call: Call) -> Reply {
-    call.respond_later(serve)
+    call.respond_large(serve, |response| response.groups.len())
 }
 
 async fn serve(

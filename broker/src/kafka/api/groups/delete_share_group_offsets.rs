@@ -5,6 +5,7 @@
 //!
 //! Not done: nothing known.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use thalweg_coordinator::GroupId;
@@ -65,13 +66,9 @@ async fn delete(
     let (_, consumed) = consumed.await.map_err(|error| (error, None))?;
     let consumed = consumed.map_err(|(error, message)| (error, Some(message)))?;
 
-    let is_requested = |id: &Uuid| {
-        requested
-            .iter()
-            .any(|(_, requested_id)| *requested_id == Some(*id))
-    };
+    let ids: BTreeSet<_> = requested.iter().filter_map(|(_, id)| *id).collect();
     let (deleted, remaining): (InitializedTopics, InitializedTopics) =
-        consumed.into_iter().partition(|(id, _)| is_requested(id));
+        consumed.into_iter().partition(|(id, _)| ids.contains(id));
     kafka
         .shares
         .forget_shares(group, &deleted)

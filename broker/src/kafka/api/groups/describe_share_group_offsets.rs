@@ -25,12 +25,13 @@ use thalweg_wire::{ApiKey, Str};
 use crate::kafka::KafkaApi;
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
+use crate::task::pause;
 
 pub(in crate::kafka::api) const API: Api =
     Api::new(ApiKey::DescribeShareGroupOffsets, 0, 1, handle);
 
 fn handle(call: Call) -> Reply {
-    call.respond_later(serve)
+    call.respond_large(serve, |response| response.groups.len())
 }
 
 async fn serve(
@@ -75,6 +76,7 @@ async fn describe(
         let id = kafka.cluster.route(&topic.topic_name).map(|route| route.id);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
+            pause().await;
             partitions.push(match id {
                 Some(id) => describe_partition(kafka, &group, id, partition).await,
                 None => without_offset(partition, ErrorCode::UnknownTopicOrPartition),

@@ -26,7 +26,7 @@ pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ShareGroupDescribe, 
 const ASSIGNOR: &str = "simple";
 
 fn handle(call: Call) -> Reply {
-    call.respond_later(serve)
+    call.respond_large(serve, |response| response.groups.len())
 }
 
 async fn serve(request: ShareGroupDescribeRequest, caller: Caller) -> ShareGroupDescribeResponse {

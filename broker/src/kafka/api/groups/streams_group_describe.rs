@@ -34,7 +34,7 @@ pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::StreamsGroupDescribe
 const NOT_STORED: i8 = 1;
 
 fn handle(call: Call) -> Reply {
-    call.respond_later(serve)
+    call.respond_large(serve, |response| response.groups.len())
 }
 
 async fn serve(

@@ -332,7 +332,9 @@ fn authorize_groups(
             let topics = remove_denied(topics, |topic| {
                 rights.topic_by_name_or_id(Operation::Describe, &topic.name, topic.topic_id)
             });
-            denied.entry(group.group_id.clone()).or_insert(topics);
+            if !topics.is_empty() {
+                denied.entry(group.group_id.clone()).or_insert(topics);
+            }
         }
     }
 

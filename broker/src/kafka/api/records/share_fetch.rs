@@ -9,6 +9,7 @@
 //!
 //! Not done: `min_bytes` is ignored.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -122,9 +123,7 @@ async fn serve(mut request: ShareFetchRequest, caller: Caller) -> ShareFetchResp
             // The first response of a session lists all its partitions.
             found.extend(requested.iter().map(|&id| (id, empty_partition(id))));
         }
-        for (partition, acquisition) in results {
-            add_acquisition(&mut found, partition, acquisition);
-        }
+        add_acquisitions(&mut found, results);
     }
 
     build_response(found, &fetch, &caller)
@@ -304,22 +303,26 @@ fn empty_partition((_, partition_index): TopicIdPartition) -> PartitionData {
     }
 }
 
-/// Adds acquired records, or an error, to the partition's entry in the response.
-fn add_acquisition(
+/// Adds acquired records, or an error, to each partition's first entry in the response.
+fn add_acquisitions(
     found: &mut Vec<(TopicIdPartition, PartitionData)>,
-    partition: TopicIdPartition,
-    acquisition: Result<Acquisition, ErrorCode>,
+    results: Vec<(TopicIdPartition, Result<Acquisition, ErrorCode>)>,
 ) {
-    if matches!(&acquisition, Ok(acquisition) if acquisition.acquired.is_empty()) {
-        return;
+    let entries = found.iter().enumerate().rev();
+    let mut places: BTreeMap<_, _> = entries.map(|(at, (id, _))| (*id, at)).collect();
+    for (partition, acquisition) in results {
+        if matches!(&acquisition, Ok(acquisition) if acquisition.acquired.is_empty()) {
+            continue;
+        }
+        let at = *places.entry(partition).or_insert_with(|| {
+            found.push((partition, empty_partition(partition)));
+            found.len() - 1
+        });
+        set_acquisition(&mut found[at].1, acquisition);
     }
+}
 
-    let index = found.iter().position(|(id, _)| *id == partition);
-    let index = index.unwrap_or_else(|| {
-        found.push((partition, empty_partition(partition)));
-        found.len() - 1
-    });
-    let data = &mut found[index].1;
+fn set_acquisition(data: &mut PartitionData, acquisition: Result<Acquisition, ErrorCode>) {
     match acquisition {
         Ok(acquisition) => {
             data.records = acquisition.records;

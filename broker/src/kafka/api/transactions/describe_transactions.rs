@@ -21,7 +21,7 @@ use crate::task::pause;
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::DescribeTransactions, 0, 0, handle);
 
 fn handle(call: Call) -> Reply {
-    call.respond_later(serve)
+    call.respond_large(serve, |response| response.transaction_states.len())
 }
 
 async fn serve(

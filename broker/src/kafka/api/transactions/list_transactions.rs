@@ -23,7 +23,7 @@ pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ListTransactions, 0,
 const UNUSED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 fn handle(call: Call) -> Reply {
-    call.respond_later(serve)
+    call.respond_large(serve, |response| response.transaction_states.len())
 }
 
 async fn serve(request: ListTransactionsRequest, caller: Caller) -> ListTransactionsResponse {

@@ -64,7 +64,7 @@ async fn serve(request: OffsetFetchRequest, caller: Caller) -> OffsetFetchRespon
     }
 
     let mut groups = Vec::with_capacity(reads.len());
-    for (read, pending) in reads.iter().zip(pending) {
+    for (read, pending) in reads.into_iter().zip(pending) {
         groups.push(read.response(await_reply(pending).await, &caller));
         pause().await;
     }

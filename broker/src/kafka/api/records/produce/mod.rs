@@ -39,6 +39,7 @@ use crate::records::write::{
     InFlight, Ordered, PartitionResult, Rejection, Submitted, WriteRequest,
 };
 use crate::security::QuotaType;
+use crate::task::pause;
 
 pub(in crate::kafka::api) const API: Api = Api {
     announced_min: 0,
@@ -179,6 +180,7 @@ async fn respond(
     });
     let moved: Vec<_> = moved.collect();
     if !moved.is_empty() {
+        pause().await;
         if let Some(redirect) = await_leaders(kafka, &moved).await {
             return redirect;
         }
