@@ -198,9 +198,10 @@ fn a_compacted_topic_keeps_its_gaps_and_follows_the_source() {
     assert_eq!(copied, records(&source, "t"));
     assert!(cli(&mirror, "link verify l").contains("\t3\t0\tequal"));
 
+    // A link notices a local commit when it next has an offset to copy for that group.
+    commit(&mirror, "moved", "t", 1);
     commit(&source, "moved", "t", 3);
     commit(&source, "g", "t", 5);
-    commit(&mirror, "moved", "t", 1);
     cli(&source, "topic create new skipped");
     cli(&source, "topic add-partitions t --to 2");
     cli(&source, "topic alter t --set retention.bytes=12345");
