@@ -19,9 +19,6 @@ const CHUNK_RECORDS: i32 = 2048;
 /// Up to this many offsets are fetched in small responses, so that little beyond them is sent.
 const SHORT_RANGE_MAX: i64 = 512;
 const SHORT_RESPONSE_BYTES: i32 = 64 << 10;
-/// A query waits at most 200 ms for a moment between two commits.
-const CUT_ATTEMPTS_MAX: usize = 40;
-const CUT_PAUSE: Duration = Duration::from_millis(5);
 
 /// Offsets of a topic by partition.
 #[derive(Clone, PartialEq, Eq)]
@@ -127,41 +124,6 @@ impl Records {
                     starts.get(&index).copied().flatten().unwrap_or(end)..end,
                 );
             }
-        }
-        Ok(extent)
-    }
-
-    /// Returns all records of a table, with each transaction in all its partitions or in none.
-    ///
-    /// The markers of a transaction reach its partitions one by one. None is on its way if each
-    /// partition ends at its stable offset, and hardly if those offsets have stood still for a while.
-    #[doc(hidden)]
-    pub async fn table_extent(&self, topic: &str) -> Result<Extent> {
-        let (mut extent, mut unchanged) = (self.extent(topic, OffsetAt::Earliest).await?, 0);
-        for _ in 0..CUT_ATTEMPTS_MAX {
-            if extent.ranges.len() < 2 || unchanged == CUT_ATTEMPTS_MAX / 2 {
-                break;
-            }
-            let partitions = Vec::from_iter(extent.ranges.keys().copied());
-            let ends = self
-                .client
-                .list_offsets(topic, &partitions, OffsetAt::Latest)
-                .await?;
-            if extent
-                .ranges
-                .iter()
-                .all(|(at, it)| ends.get(at) == Some(&Some(it.end)))
-            {
-                break;
-            }
-            tokio::time::sleep(CUT_PAUSE).await;
-            let earlier =
-                std::mem::replace(&mut extent, self.extent(topic, OffsetAt::Earliest).await?);
-            unchanged = if earlier.ranges == extent.ranges {
-                unchanged + 1
-            } else {
-                0
-            };
         }
         Ok(extent)
     }

@@ -180,9 +180,9 @@ pub struct State {
     pub writer: Writer,
     /// Tells one run of that job from the next.
     pub(super) run: u64,
-    /// Whether a worker has stored it for a job that has stored none. It then lacks the caveats.
+    /// Whether a worker has stored it for a job that has stored none. It then only names that job.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_stand_in: bool,
+    pub is_stand_in: bool,
     /// What the job is doing.
     pub activity: Activity,
     /// When it was stored.

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flow_state::names::topic_name;
-use flow_state::{Result, clock};
+use flow_state::names::{job_name, topic_name};
+use flow_state::{Error, Result, clock};
 use thalweg_client::Client;
 use thalweg_client::tables::{DEFINITION, Entries, STATE};
 
 use super::stored::{self, Activity, Definition, State, Writer, entry};
+use crate::state::changelog;
 use crate::state::tables::PublishedTables;
 
 /// Tells the readers of a deleted job's tables that it is gone.
@@ -80,71 +81,55 @@ pub async fn reconcile(client: &Arc<Client>, is_deployed: impl Fn(&str) -> bool)
     Ok(())
 }
 
-/// Returns the topics of each job of this pool that has stored no state, as one of release 0.5.0.
-/// `sources` has the topics of each source connector, where a final `*` marks a prefix.
-pub async fn unannounced(
-    client: &Client,
-    mut sources: BTreeMap<String, Vec<String>>,
-) -> Result<BTreeMap<String, BTreeSet<String>>> {
-    let mut jobs = BTreeMap::<_, BTreeSet<_>>::new();
+/// Stores a state for each job of this pool that has stored none, as one of release 0.5.0. Nothing would
+/// tell when such a job stops, so the views on its tables have a notice until it stores its own.
+pub async fn stand_in(client: &Arc<Client>) -> Result<()> {
     if !client.stores_tables().await? {
-        return Ok(jobs);
+        return Ok(());
     }
-    let all = stored::read(client, None).await?;
-    for (topic, stored) in &all {
-        match stored.writer().filter(|it| it.is_local()) {
-            Some(writer) if stored.state.is_some() => _ = sources.remove(&writer.job),
-            Some(writer) => {
-                _ = jobs
-                    .entry(writer.job.clone())
-                    .or_default()
-                    .insert(topic.clone())
-            }
-            None => {}
-        }
-    }
-    if sources.is_empty() {
-        return Ok(jobs);
-    }
-
-    for topic in client.metadata(None, false).await?.topics {
-        let topic = topic.name.map(String::from).unwrap_or_default();
-        let matches = |name: &String| {
-            *name == topic
-                || name
-                    .strip_suffix('*')
-                    .is_some_and(|it| topic.starts_with(it))
-        };
-        if all
-            .get(&topic)
-            .is_none_or(|it| it.definition.is_none() && it.state.is_none())
-            && let Some((job, _)) = sources.iter().rfind(|it| it.1.iter().any(matches))
+    let states = stored::read(client, None).await?.into_values();
+    let states = states
+        .filter_map(|it| it.state)
+        .filter(|it| !it.is_stand_in);
+    let announced = BTreeSet::from_iter(states.map(|it| it.writer));
+    let topics = client.metadata(None, false).await?.topics.into_iter();
+    let topics = Vec::from_iter(topics.filter_map(|it| it.name.map(String::from)));
+    let mut manifests = BTreeMap::new();
+    for topic in &topics {
+        if let Some(writer) = job_name(topic).map(Writer::of)
+            && !announced.contains(&writer)
         {
-            jobs.entry(job.clone()).or_default().insert(topic);
+            match changelog::read_manifest(client, &writer.job).await {
+                // The job was just deleted, or these credentials may not read its changelog.
+                Err(Error::Failed(_)) => {}
+                manifest => manifests.extend(manifest?.map(|it| (writer, it))),
+            }
         }
     }
-    Ok(jobs)
-}
 
-/// Stores the state of such a job that does not run, so that the views on its tables get the notice.
-pub async fn stand_in(
-    client: &Client,
-    job: &str,
-    topics: BTreeSet<String>,
-    activity: Activity,
-) -> Result<()> {
-    let state = State {
-        writer: Writer::of(job),
-        is_stand_in: true,
-        activity,
-        at_ms: clock::now_ms(),
-        ..State::default()
-    };
-    let entries = topics
-        .into_iter()
-        .map(|it| (it, [entry(STATE, Some(&state))].into()));
-    client
-        .set_table_entries(&Entries::from_iter(entries))
-        .await?;
+    // A job that has started meanwhile keeps its own state.
+    let (mut all, mut entries) = (stored::read(client, None).await?, Entries::new());
+    for topic in topics {
+        let stored = all.remove(&topic).unwrap_or_default();
+        let writer = match (&stored.state, &stored.definition) {
+            (Some(_), _) => None,
+            (None, Some(_)) => stored.writer().filter(|it| it.is_local()),
+            (None, None) => manifests
+                .iter()
+                .rfind(|it| it.1.is_source_of(&topic))
+                .map(|it| it.0),
+        };
+        if let Some(writer) = writer.cloned() {
+            let state = State {
+                writer,
+                is_stand_in: true,
+                activity: Activity::Stopped,
+                at_ms: clock::now_ms(),
+                ..State::default()
+            };
+            entries.insert(topic, [entry(STATE, Some(&state))].into());
+        }
+    }
+    client.set_table_entries(&entries).await?;
     Ok(())
 }

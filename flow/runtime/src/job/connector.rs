@@ -35,25 +35,18 @@ impl ConnectorJob {
     pub fn topics(&self) -> (Option<String>, Vec<String>) {
         let topic = self.file.meta.topic().to_owned();
         let looks_back = self.file.transforms.iter().any(|it| it.lookback.is_some());
-        let mut written = self.result_topics();
-        let read = (looks_back || written.is_empty()).then_some(topic);
+        let looked_at = looks_back.then(|| topic.clone());
+        let (read, mut written) = match &self.file.direction {
+            Direction::Source(source) if source.has_topic_per_table() => {
+                (looked_at, vec![format!("{topic}.*"), topic])
+            }
+            Direction::Source(_) => (looked_at, vec![topic]),
+            Direction::Sink(_) | Direction::Table(_) => (Some(topic), Vec::new()),
+        };
         if let ErrorPolicy::DeadLetter(topic) = self.file.meta.error_policy() {
             written.push(topic.to_owned());
         }
         (read, written)
-    }
-
-    /// Returns the written [topics](Self::topics) without that of the dead letters.
-    #[doc(hidden)]
-    pub fn result_topics(&self) -> Vec<String> {
-        let topic = self.file.meta.topic().to_owned();
-        match &self.file.direction {
-            Direction::Source(source) if source.has_topic_per_table() => {
-                vec![format!("{topic}.*"), topic]
-            }
-            Direction::Source(_) => vec![topic],
-            Direction::Sink(_) | Direction::Table(_) => Vec::new(),
-        }
     }
 
     /// Returns the consumer group that the file names.

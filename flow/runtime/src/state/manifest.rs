@@ -173,6 +173,17 @@ impl Manifest {
         self.sinks.contains(location)
     }
 
+    /// Whether the job is a source connector that writes this topic, as far as its name tells.
+    pub(crate) fn is_source_of(&self, topic: &str) -> bool {
+        let input = self.sources.get("input").map_or("", String::as_str);
+        let (kind, subject) = input.split_once(' ').unwrap_or((input, ""));
+        let has_topic_per_table = subject.starts_with("with a topic for each of");
+        let writes = |name: &str| self.writes(&format!("topic '{name}'"));
+        let mut prefixes = topic.match_indices('.').map(|it| &topic[..it.0]);
+        kind.ends_with("-source")
+            && (writes(topic) || (has_topic_per_table && prefixes.any(writes)))
+    }
+
     /// Whether the job has applied the command with this id.
     #[doc(hidden)]
     pub fn has_applied(&self, id: u64) -> bool {

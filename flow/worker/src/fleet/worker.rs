@@ -98,6 +98,7 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
     let jobs = registry.read(jobs_topic()).await?;
     let (deployments, runnable) = (watch::Sender::default(), watch::Sender::default());
     publish(&jobs, &deployments, &runnable);
+    let upkeep = keep_tables(Arc::clone(&client), deployments.subscribe()).await;
 
     let group = GroupConfig {
         group: pool().workers_group(),
@@ -125,10 +126,7 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
     let cluster = config.environment.cluster.clone();
     let server = requests::Server::new(config.id.clone(), Arc::clone(&client), cluster);
     let mut background = tokio::task::JoinSet::new();
-    background.spawn_on(
-        keep_tables(Arc::clone(&client), deployments.subscribe()),
-        &config.environment.runtime,
-    );
+    background.spawn_on(upkeep, &config.environment.runtime);
     let mut worker = Worker {
         follower: Follower::new(Arc::clone(&client), &config.environment, &config.id),
         config,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use flow_kafka::table::{lacks_servers, registry};
@@ -10,7 +10,7 @@ use flow_plan::Plan;
 use flow_query::{Catalog, RecordBatch, Table, TableName, View, ViewKind, ViewText};
 use flow_runtime::catalog::records::Records;
 use flow_runtime::catalog::{self, JobTableEntry, Rights, TOPICS_SCHEMA, is_internal, lock};
-use flow_runtime::retention::{Losses, expired_inputs};
+use flow_runtime::retention::expired_inputs;
 use flow_sql::TYPED_SCHEMA;
 use flow_state::cluster::ClusterConfig;
 use flow_state::names::{jobs_topic, status_topic};
@@ -19,7 +19,9 @@ use thalweg_client::OffsetAt;
 use thalweg_model::acl::Operation;
 use tokio::sync::OnceCell;
 
+use super::commits::Committer;
 use super::definitions;
+use super::findings::Findings;
 use super::job_states::JobStates;
 use super::job_table::JobTable;
 use super::listing::{Entry, Listing};
@@ -32,9 +34,6 @@ use super::turns::Turns;
 
 /// How long queries may miss that a job has changed its tables.
 const LISTING_AGE_MAX: Duration = Duration::from_secs(1);
-/// A table whose stored definition and state are unchanged needs no new list. So long may its queries
-/// miss that another process has given a second table the same name.
-const NAMES_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// Connects at its first use.
 pub(super) struct ClusterCatalog {
@@ -49,9 +48,7 @@ pub(super) struct ClusterCatalog {
     /// The worker's own catalog, whose reports tell a user without a right on them of a lost worker.
     of_worker: Option<Arc<Self>>,
     pub(super) turns: Arc<Turns>,
-    losses: Losses,
-    /// The recent results of `losses`, by topic, so that a burst of lookups asks the brokers once.
-    loss_notices: Mutex<BTreeMap<String, (Instant, Option<String>)>>,
+    findings: Arc<Findings>,
 }
 
 impl ClusterCatalog {
@@ -66,8 +63,7 @@ impl ClusterCatalog {
             reports: Arc::default(),
             of_worker: None,
             turns: Arc::default(),
-            losses: Losses::default(),
-            loss_notices: Mutex::default(),
+            findings: Arc::default(),
         }
     }
 
@@ -100,7 +96,7 @@ impl ClusterCatalog {
         {
             self.reports.expire();
         }
-        Ok(Reading::new(records, topic, Some(told)))
+        Ok(Reading::new(records, &self.findings, topic, Some(told)))
     }
 
     async fn may_read(&self, reading: &Reading) -> Result<bool> {
@@ -150,7 +146,20 @@ impl ClusterCatalog {
         if let Some(job) = pending.and_then(|it| it.creator_of(topic)) {
             chain.expect(job);
         }
-        let notices = chain.notices(table, reports.as_deref(), shows_causes);
+        let mut notices = chain.notices(table, reports.as_deref(), shows_causes);
+        match chain.only_writer() {
+            Some(job) if self.findings.unsettled.get(topic).is_some() => notices.push(format!(
+                "{job} may be in the middle of a commit, so table `{table}` may show a part of it"
+            )),
+            Some(writer) => {
+                let process = self.of_worker.as_deref().unwrap_or(self).records().await?;
+                reading.committer.get_or_init(|| Committer {
+                    job: writer.is_local().then(|| writer.job.clone()),
+                    client: Arc::clone(&process.client),
+                });
+            }
+            None => {}
+        }
         if let Some(pool) = reports
             .as_deref()
             .filter(|_| !chain.is_stored && chain.has_writer())
@@ -163,20 +172,6 @@ impl ClusterCatalog {
             });
         }
         Ok(notices)
-    }
-
-    async fn loss_of_topic(&self, topic: &str) -> Option<String> {
-        let is_recent = |it: &(Instant, _)| it.0.elapsed() < LISTING_AGE_MAX;
-        let known = lock(&self.loss_notices).get(topic).cloned();
-        if let Some((_, notice)) = known.filter(is_recent) {
-            return notice;
-        }
-        let records = self.records().await.ok()?;
-        let notice = self.losses.notice(&records.client, topic).await.ok()?;
-        let mut known = lock(&self.loss_notices);
-        known.retain(|_, it| is_recent(it));
-        known.insert(topic.to_owned(), (clock::now(), notice.clone()));
-        notice
     }
 
     /// Returns the notices about a table that a statement names in this schema, which tells whether it
@@ -208,8 +203,14 @@ impl ClusterCatalog {
         let notices = self.notices_of_topic(rights, reading, name, is_table).await;
         let mut notices = notices.unwrap_or_else(|error| doubt(name, &error));
         if needs_all_records {
-            let loss = tokio::time::timeout(NOTICE_TIMEOUT, self.loss_of_topic(&reading.topic));
-            notices.extend(loss.await.ok().flatten());
+            let loss = self
+                .findings
+                .loss(&reading.records.client, &reading.topic, true);
+            match tokio::time::timeout(NOTICE_TIMEOUT, loss).await {
+                Ok(Ok(Some(notice))) => notices.push(notice),
+                // The scan checks again if it finds that records are gone.
+                Ok(_) | Err(_) => _ = reading.expects_no_loss.set(()),
+            }
         }
         notices
     }
@@ -304,7 +305,12 @@ impl ClusterCatalog {
     ) -> flow_query::Result<Arc<dyn Table>> {
         let (entry, name) = (lock(&self.listing).get(table, rights).cloned(), &table.name);
         let entry = entry.ok_or_else(|| Error::from(format!("table `{name}` was deleted")))?;
-        let reading = Reading::new(self.records().await?, entry.topic(table), None);
+        let reading = Reading::new(
+            self.records().await?,
+            &self.findings,
+            entry.topic(table),
+            None,
+        );
         self.open_entry(name, entry, reading, rights).await
     }
 
@@ -503,7 +509,7 @@ impl Catalog for QueryCatalog {
         may_be_stale: bool,
     ) -> flow_query::Result<Vec<TableName>> {
         let mut age_max = if may_be_stale {
-            NAMES_AGE_MAX
+            LISTING_AGE_MAX
         } else {
             Duration::ZERO
         };
@@ -527,17 +533,7 @@ impl Catalog for QueryCatalog {
             }
 
             let reading = self.shared.begin_reading(topic).await?;
-            let is_defined = topic == name
-                && tables[1..].iter().all(|it| it.0.is_topic)
-                && reading.has_state()
-                && reading
-                    .states()
-                    .is_some_and(|it| it.defined_writer().is_some());
-            age_max = if is_defined {
-                NAMES_AGE_MAX
-            } else {
-                LISTING_AGE_MAX
-            };
+            age_max = LISTING_AGE_MAX;
             lock(&self.readings)
                 .entry(topic.to_owned())
                 .or_insert(reading);

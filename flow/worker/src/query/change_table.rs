@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use flow_kafka::reconcile::KeySigns;
 use flow_kafka::table::ChangeReader;
@@ -9,14 +10,14 @@ use flow_model::{Field, Need, Row, Scale, SourceType};
 use flow_plan::Column;
 use flow_query::{Rows, Scan, Table};
 use flow_runtime::catalog::records::{Extent, Records};
-use flow_state::{Error, Result};
+use flow_state::{Error, Result, clock};
 use futures::stream::BoxStream;
 use thalweg_client::Fetched;
 use tokio::sync::Mutex;
 
 use super::job_table::{ORIGIN, add_record_columns, can_continue, scan_snapshot};
 use super::outdated::{check_lost_key, check_outdated_rows};
-use super::reading::{End, Reading};
+use super::reading::{ATTEMPTS_MAX, End, Reading};
 use super::row_store::{LazyStore, Merge, RowSet, RowStore, Snapshot};
 
 /// The copy that the queries of one topic share.
@@ -44,8 +45,8 @@ pub(super) struct LocalCopy {
     keyed: Option<(i64, i64)>,
     emptied: Option<(i64, i64)>,
     has_keyless: bool,
-    /// Whether it has met holes since it was last [confirmed](Reading::confirm).
-    has_new_holes: bool,
+    /// When it has last read past a hole.
+    met_hole_at: Option<Instant>,
     /// The records whose rows are known to be current.
     checked: Option<Extent>,
 }
@@ -95,7 +96,7 @@ impl LocalCopy {
             keyed: None,
             emptied: truncation.map(|it| (it.0, it.2)),
             has_keyless: false,
-            has_new_holes: false,
+            met_hole_at: None,
             checked: None,
         })
     }
@@ -257,7 +258,9 @@ impl ChangeTable {
                     *copy = new_copy(None)?;
                     continue 'copy;
                 }
-                copy.has_new_holes |= chunks.has_met_holes;
+                if chunks.has_met_holes {
+                    copy.met_hole_at = Some(clock::now());
+                }
                 let found = copy.apply(&chunk, store)?;
                 copy.newest_truncation = copy.newest_truncation.max(found);
             }
@@ -289,37 +292,42 @@ impl ChangeTable {
 
         // The offsets are fixed under the lock, so that no other query takes the copy beyond them.
         let slot = &mut *self.copy.lock().await;
-        let extent = self.reading.extent(End::Commit).await?;
-        slot.take_if(|it| {
-            let is_same_table = it.table.columns == self.table.columns
-                && it.table.primary_key == *key
-                && it.table.options.iter().eq(self.table.options.iter());
-            let is_same_topic = can_continue(&it.applied, extent)
-                && it.applied.ranges.len() == extent.ranges.len()
-                && it.used == used_partitions(extent);
-            !(is_same_table && is_same_topic && suits(&it.columns))
-        });
-        let is_current = slot
-            .as_ref()
-            .is_some_and(|it| it.checked.as_ref() == Some(extent));
-        let mut result = self.catch_up(slot, &wanted, extent).await;
-        if matches!(result, Err(Error::Failed(_)))
-            && slot.take().is_some_and(|it| it.columns != needed)
-        {
-            result = self.catch_up(slot, &needed, extent).await;
+        for _ in 0..ATTEMPTS_MAX {
+            let cut = self.reading.propose(End::Commit).await?;
+            let extent = &cut.extent;
+            slot.take_if(|it| {
+                let is_same_table = it.table.columns == self.table.columns
+                    && it.table.primary_key == *key
+                    && it.table.options.iter().eq(self.table.options.iter());
+                let is_same_topic = can_continue(&it.applied, extent)
+                    && it.applied.ranges.len() == extent.ranges.len()
+                    && it.used == used_partitions(extent);
+                !(is_same_table && is_same_topic && suits(&it.columns))
+            });
+            let is_current = slot
+                .as_ref()
+                .is_some_and(|it| it.checked.as_ref() == Some(extent));
+            let mut result = self.catch_up(slot, &wanted, extent).await;
+            if matches!(result, Err(Error::Failed(_)))
+                && slot.take().is_some_and(|it| it.columns != needed)
+            {
+                result = self.catch_up(slot, &needed, extent).await;
+            }
+            slot.take_if(|_| result.is_err());
+            if !is_current {
+                self.reading.confirm(extent).await?;
+            }
+            result?;
+            let copy = slot.as_mut().expect("it has caught up");
+            if !self.reading.settle(&cut, copy.met_hole_at).await? {
+                continue;
+            }
+            copy.check(&self.reading.records).await?;
+            let rows = copy.rows.snapshot();
+            snapshots.insert(copy.columns.clone(), Arc::clone(&rows));
+            return Ok(rows);
         }
-        let has_holes = slot.as_ref().is_some_and(|it| it.has_new_holes);
-        slot.take_if(|_| result.is_err());
-        if !is_current {
-            self.reading.confirm(extent, has_holes).await?;
-        }
-        result?;
-        let copy = slot.as_mut().expect("it has caught up");
-        copy.has_new_holes = false;
-        copy.check(&self.reading.records).await?;
-        let rows = copy.rows.snapshot();
-        snapshots.insert(copy.columns.clone(), Arc::clone(&rows));
-        Ok(rows)
+        Err(self.reading.outdated())
     }
 }
 

@@ -2,20 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use flow_kafka::table::TableFormat;
 use flow_model::{Changelog, DataType, Field, Need, SourceType};
 use flow_plan::Column;
 use flow_query::{Rows, Scan, Table};
 use flow_runtime::catalog::records::{Extent, Records};
-use flow_state::{Error, Result};
+use flow_state::{Error, Result, clock};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use thalweg_client::{Fetched, murmur2};
 use tokio::sync::{Mutex, OnceCell, mpsc};
 
 use super::outdated::check_outdated_rows;
-use super::reading::{End, Reading};
+use super::reading::{ATTEMPTS_MAX, End, Reading};
 use super::row_store::{Merge, RowSet, RowStore, Snapshot};
 
 /// The metadata that follows the columns of a stored upsert.
@@ -30,8 +31,8 @@ struct LocalCopy {
     merge: Merge,
     /// The records that it reflects.
     applied: Extent,
-    /// Whether it has met holes since it was last [confirmed](Reading::confirm).
-    has_new_holes: bool,
+    /// When it has last read past a hole.
+    met_hole_at: Option<Instant>,
 }
 
 /// How far a local copy could follow its topic.
@@ -161,20 +162,19 @@ impl JobTable {
     async fn snapshot(&self, reading: &Reading) -> flow_query::Result<Arc<Snapshot>> {
         // The offsets are fixed under the lock, so that no other query takes the copy beyond them.
         let mut slot = self.copy.lock().await;
-        let extent = reading.extent(End::Commit).await?;
-        if slot
-            .as_ref()
-            .is_none_or(|it| it.applied != *extent || it.has_new_holes)
-        {
-            let result = self.catch_up(&mut slot, extent).await;
-            reading
-                .confirm(extent, slot.as_ref().is_some_and(|it| it.has_new_holes))
-                .await?;
-            result?;
+        for _ in 0..ATTEMPTS_MAX {
+            let cut = reading.propose(End::Commit).await?;
+            if slot.as_ref().is_none_or(|it| it.applied != cut.extent) {
+                let result = self.catch_up(&mut slot, &cut.extent).await;
+                reading.confirm(&cut.extent).await?;
+                result?;
+            }
+            let copy = slot.as_ref().expect("it has caught up");
+            if reading.settle(&cut, copy.met_hole_at).await? {
+                return Ok(copy.rows.snapshot());
+            }
         }
-        let copy = slot.as_mut().expect("it has caught up");
-        copy.has_new_holes = false;
-        Ok(copy.rows.snapshot())
+        Err(reading.outdated())
     }
 
     /// Applies what was committed since the last query. Cancel safe.
@@ -188,7 +188,7 @@ impl JobTable {
             let current = copy.get_or_insert_with(|| LocalCopy {
                 rows: Arc::new(self.store.new_set()),
                 merge,
-                has_new_holes: false,
+                met_hole_at: None,
                 applied: Extent {
                     ranges: Default::default(),
                     ..extent.clone()
@@ -227,7 +227,9 @@ impl JobTable {
         // These records are read once, so they would only push others out of the cache.
         let mut chunks = Records::new(Arc::clone(&self.records.client), 0).reader(extent);
         while let Some(chunk) = chunks.next().await? {
-            copy.has_new_holes |= chunks.has_met_holes;
+            if chunks.has_met_holes {
+                copy.met_hole_at = Some(clock::now());
+            }
             if has_rows && chunks.has_met_holes {
                 return Ok(Applied::UntilHole);
             }
@@ -325,7 +327,7 @@ impl QueriedTable {
             Ok(rows.into_iter().map(|row| row.values).collect())
         };
         // A reset may have replaced the topic meanwhile.
-        let end = async move { self.reading.confirm(&extent, false).await };
+        let end = async move { self.reading.confirm(&extent).await };
         let end = stream::once(end).map_ok(|()| Rows::new());
         Ok(chunks.map(decode).err_into().chain(end).boxed())
     }

@@ -202,6 +202,11 @@ impl Chain {
         !self.writers.is_empty()
     }
 
+    /// Returns the job that writes the topic, unless there are several.
+    pub(super) fn only_writer(&self) -> Option<&Writer> {
+        self.writers.first().filter(|_| self.writers.len() == 1)
+    }
+
     fn add_reported(&mut self, reports: &BTreeMap<String, Report>) {
         let (mut unvisited, mut seen) = (vec![&self.topic], BTreeSet::new());
         while let Some(topic) = unvisited.pop() {
@@ -249,24 +254,24 @@ impl Chain {
             let pool = pool.filter(|_| job.is_local() && !is_retired);
             let summary = pool.map(|it| it.summary(&job.job)).unwrap_or_default();
             let report = summary.report.as_ref();
-            let (stop, caveats) = condition(state.as_ref(), report);
+            let is_stand_in = !is_retired && state.as_ref().is_some_and(|it| it.is_stand_in);
+            let state = state.as_ref().filter(|_| !is_stand_in);
+            let (stop, caveats) = condition(state, report);
             let (stop, since, cause) = match summary.stop.clone() {
                 // The copy of the reports may be older than the state.
                 Some((how, event))
                     if stop.is_some()
                         || !["has failed", "is interrupted"].contains(&how)
-                        || state
-                            .as_ref()
-                            .is_none_or(|it| it.at_ms <= event.last_at_ms()) =>
+                        || state.is_none_or(|it| it.at_ms <= event.last_at_ms()) =>
                 {
                     (Some(how), Some(clock::format_ms(event.at_ms)), event.error)
                 }
                 _ => (stop, None, report.and_then(|it| it.status.error.clone())),
             };
-            let is_unknown = self.unannounced.as_ref() == Some(job)
+            let is_unreported = self.unannounced.as_ref() == Some(job)
                 && state.is_none()
-                && report.is_none()
-                && stop.is_none();
+                && report.is_none_or(|it| it.inputs.is_none());
+            let is_unknown = (is_stand_in || is_unreported) && stop.is_none();
             let shown = |cause: Option<String>| {
                 cause
                     .filter(|_| shows_causes)

@@ -5,18 +5,21 @@
 //! offsets for all others, so the states must be the same before and after it has looked them up.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use flow_kafka::reconcile::Removals;
 use flow_query::{Error, Result};
 use flow_runtime::catalog::records::{Extent, Records};
 use flow_runtime::catalog::stored::TableStates;
-use thalweg_client::{OffsetAt, TopicPartition};
-use tokio::sync::OnceCell;
+use flow_state::clock;
+use thalweg_client::OffsetAt;
 
+use super::commits::{Committer, between_commits};
+use super::findings::Findings;
 use super::notices::{Defects, Reported, states_after_backfill};
 
-/// The offsets are looked up at most this often while the states keep changing.
-const ATTEMPTS_MAX: usize = 5;
+/// The offsets are looked up at most this often while the states keep changing, or compaction passes them.
+pub(super) const ATTEMPTS_MAX: usize = 5;
 
 /// Where the partitions of a topic end for a query.
 #[derive(Clone, Copy)]
@@ -25,6 +28,13 @@ pub(super) enum End {
     Stable,
     /// They all end after the same commit, which can take a moment.
     Commit,
+}
+
+/// The records that a scan reads.
+#[derive(Clone)]
+pub(super) struct Cut {
+    pub(super) extent: Extent,
+    requested_at: Instant,
 }
 
 /// A topic as one attempt at a query reads it.
@@ -36,13 +46,19 @@ pub(super) struct Reading {
     pub(super) told: Option<Result<Arc<TableStates>, String>>,
     /// Stands in for those states if the topic has none.
     pub(super) reported: OnceLock<Reported>,
+    findings: Arc<Findings>,
+    /// It is set if the query needs the topic's first records, and has no notice of their loss.
+    pub(super) expects_no_loss: OnceLock<()>,
+    /// The job whose whole commits the query expects, unless it has a notice about those.
+    pub(super) committer: OnceLock<Committer>,
     /// There is one for each [`End`].
-    extents: [OnceCell<Extent>; 2],
+    cuts: [OnceLock<Cut>; 2],
 }
 
 impl Reading {
     pub(super) fn new(
         records: Arc<Records>,
+        findings: &Arc<Findings>,
         topic: &str,
         told: Option<Result<Arc<TableStates>, String>>,
     ) -> Arc<Self> {
@@ -51,7 +67,10 @@ impl Reading {
             topic: topic.to_owned(),
             told,
             reported: OnceLock::new(),
-            extents: Default::default(),
+            findings: Arc::clone(findings),
+            expects_no_loss: OnceLock::new(),
+            committer: OnceLock::new(),
+            cuts: Default::default(),
         })
     }
 
@@ -67,17 +86,50 @@ impl Reading {
 
     /// Returns the same offsets to each scan.
     pub(super) async fn extent(&self, end: End) -> Result<&Extent> {
-        let extent = &self.extents[end as usize];
-        if let Some(earlier) = extent.get() {
-            self.confirm(earlier, false).await?;
+        let cut = self.propose(end).await?;
+        Ok(&self.cuts[end as usize].get_or_init(|| cut).extent)
+    }
+
+    /// Returns the offsets that a scan has fixed, or else the current ones.
+    pub(super) async fn propose(&self, end: End) -> Result<Cut> {
+        if let Some(fixed) = self.cuts[end as usize].get() {
+            self.confirm(&fixed.extent).await?;
+            return Ok(fixed.clone());
         }
-        extent.get_or_try_init(|| self.checked_extent(end)).await
+        let requested_at = clock::now();
+        let extent = self.checked_extent(end).await?;
+        if self.expects_no_loss.get().is_some() && extent.ranges.values().any(|it| it.start > 0) {
+            let loss = self.findings.loss(&self.records.client, &self.topic, false);
+            if loss.await?.is_some() {
+                return Err(self.outdated());
+            }
+        }
+        Ok(Cut {
+            extent,
+            requested_at,
+        })
+    }
+
+    /// Fixes the commit up to which a copy of the table has read, or returns false if it has to read on.
+    ///
+    /// Compaction may have made a hole in favour of a record behind the cut. Any cut that is requested
+    /// after the copy has met that hole includes that record.
+    pub(super) async fn settle(&self, cut: &Cut, met_hole_at: Option<Instant>) -> Result<bool> {
+        if met_hole_at >= Some(cut.requested_at) {
+            let passed =
+                Removals::may_have_passed(&self.records.client, &self.topic, &cut.extent.ranges);
+            if passed.await.map_err(flow_state::Error::from)? {
+                return Ok(false);
+            }
+        }
+        let fixed = self.cuts[End::Commit as usize].get_or_init(|| cut.clone());
+        Ok(fixed.extent == cut.extent)
     }
 
     async fn checked_extent(&self, end: End) -> Result<Extent> {
         let told = match &self.told {
             Some(Ok(told)) => told,
-            Some(Err(_)) => return Ok(self.look_up(end).await?),
+            Some(Err(_)) => return self.look_up(end).await,
             None => return Err(self.outdated()),
         };
         let (client, topic) = (&self.records.client, &self.topic);
@@ -99,7 +151,7 @@ impl Reading {
             {
                 break;
             } else if now == *before || (is_incomplete && !needs_new_query(&now)) {
-                return Ok(extent?);
+                return extent;
             }
             before = Arc::new(states_after_backfill(client, topic).await?);
             if needs_new_query(&before) {
@@ -109,40 +161,35 @@ impl Reading {
         Err(self.outdated())
     }
 
-    async fn look_up(&self, end: End) -> flow_state::Result<Extent> {
-        match end {
-            End::Stable => self.records.extent(&self.topic, OffsetAt::Earliest).await,
-            End::Commit => self.records.table_extent(&self.topic).await,
+    async fn look_up(&self, end: End) -> Result<Extent> {
+        let (topic, committer) = (&self.topic, self.committer.get());
+        let (extent, is_settled) = match end {
+            End::Stable => (self.records.extent(topic, OffsetAt::Earliest).await?, true),
+            End::Commit => between_commits(&self.records, topic, committer).await?,
+        };
+        if !is_settled {
+            self.findings.unsettled.set(topic, ());
+            if committer.is_some() {
+                return Err(self.outdated());
+            }
         }
+        Ok(extent)
     }
 
-    /// Fails if the topic was replaced. If the records of `extent` have holes, it also fails if
-    /// compaction may have removed one of them in favour of a later record.
-    pub(super) async fn confirm(&self, extent: &Extent, has_holes: bool) -> Result<()> {
-        match self.is_intact(extent, has_holes).await? {
+    /// Fails if the topic was replaced.
+    pub(super) async fn confirm(&self, extent: &Extent) -> Result<()> {
+        let found = self.records.client.find_topic(&self.topic).await;
+        let id = found
+            .map_err(flow_state::Error::from)?
+            .map(|it| it.id.to_string());
+        match id.unwrap_or_default() == extent.topic_id {
             true => Ok(()),
             false => Err(self.outdated()),
         }
     }
 
-    async fn is_intact(&self, extent: &Extent, has_holes: bool) -> flow_state::Result<bool> {
-        let (client, topic) = (&self.records.client, self.topic.as_str());
-        let id = client.find_topic(topic).await?.map(|it| it.id.to_string());
-        let mut is_intact = id.unwrap_or_default() == extent.topic_id;
-        if is_intact && has_holes {
-            let mut removals = Removals::open(client, Vec::new()).await;
-            for (index, range) in &extent.ranges {
-                let answer = removals
-                    .look_up(&TopicPartition::new(topic, *index))
-                    .await?;
-                is_intact &= !answer.since(range.end).is_rewritten;
-            }
-        }
-        Ok(is_intact)
-    }
-
     /// The engine repeats a query that fails like this before its first rows, and then has the notice.
-    fn outdated(&self) -> Error {
+    pub(super) fn outdated(&self) -> Error {
         Error::outdated(format!(
             "the table in topic '{}' has become incomplete, or was redefined or compacted, since the query began; repeat the query",
             self.topic

@@ -2,10 +2,11 @@
 //! release 0.5.0 on, and each only of its own replica.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_client::{Client, ClientError, Retry, TopicPartition};
+use thalweg_client::{Client, ClientError, OffsetAt, Retry, TopicPartition};
 
 use super::Evidence;
 
@@ -136,6 +137,32 @@ impl Removals {
             is_certain &= removed.is_certain;
         }
         Ok(is_certain.then_some(false))
+    }
+
+    /// Whether compaction may have removed a record of these ranges in favour of one behind them. Where
+    /// the brokers cannot tell, any committed record behind them counts.
+    #[doc(hidden)]
+    pub async fn may_have_passed(
+        client: &Arc<Client>,
+        topic: &str,
+        ranges: &BTreeMap<i32, Range<i64>>,
+    ) -> Result<bool, ClientError> {
+        let indexes = Vec::from_iter(ranges.keys().copied());
+        let ends = client
+            .list_offsets(topic, &indexes, OffsetAt::LastStable)
+            .await?;
+        let mut removals = Self::open(client, Vec::new()).await;
+        for (index, range) in ranges {
+            if ends.get(index) != Some(&Some(range.end)) {
+                let answer = removals
+                    .look_up(&TopicPartition::new(topic, *index))
+                    .await?;
+                if removals.are_foreign || answer.since(range.end).is_rewritten {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     async fn ask(

@@ -175,6 +175,17 @@ fn a_scan_that_begins_after_the_notices_reads_no_incomplete_table() {
     }
     assert_eq!(fetch("late").unwrap(), ["0", "2000"]);
 
+    // Records expire between the notices and the scan.
+    declare("expired", "SELECT 0::bigint", &sum("typed.keyed"));
+    cluster
+        .broker
+        .admin("topic delete-records keyed --before-offset 1 --yes");
+    assert_eq!(
+        fetch("expired").unwrap_err().code().unwrap().code(),
+        "40001"
+    );
+    cluster.becomes_with_notice(&sum("typed.keyed"), "1000\n", "have expired");
+
     for name in ["paused", "emptied"] {
         declare(name, "SELECT 0::bigint", total);
     }
@@ -277,23 +288,68 @@ fn a_table_without_a_stored_state_does_not_pass_for_current() {
     assert_eq!(rows, "id\n7\n");
     assert!(notices.contains("job 'shop' is paused"), "{notices}");
 
-    // A worker stores the states of such jobs at its start, for every reader of the views on top.
+    // A worker marks the tables of such jobs at its start, for every reader of the views on top.
     cluster.flow("pause revenue").succeeds();
     cluster.set_entry("revenue", STATE, &Value::Null);
     let _upgraded = cluster.flow("worker --state-dir second");
+    let read_in_pool = |view: &str| read("", &format!("SELECT v FROM {view}"));
     for (view, job, rows) in [("ids", "shop", "v\n7\n"), ("cents", "revenue", "v\n1000\n")] {
         let read = || read(" --pool other", &format!("SELECT v FROM {view}"));
-        wait_until("the view has the notice", || {
-            read()
-                .1
-                .lines()
-                .any(|it| it.contains(&format!("job '{job}'")) && it.contains("is paused"))
-        });
+        let notice = format!("job '{job}' of pool 'default' has not stored its state");
+        wait_until("the view has the notice", || read().1.contains(&notice));
+        let (_, notices) = read_in_pool(view);
+        assert!(
+            notices.contains(&format!("job '{job}' is paused")),
+            "{notices}"
+        );
         cluster.flow(&format!("resume {job}")).succeeds();
         wait_until("the notice ends", || {
             read() == (rows.to_owned(), String::new())
         });
     }
+}
+
+#[test]
+fn a_reader_that_cannot_rule_out_half_a_commit_is_told() {
+    let cluster = Cluster::start("");
+    let (broker, runtime) = (&cluster.broker, &cluster.broker.runtime);
+    broker.create("revenue", 3);
+    broker.admin("topic alter revenue --set cleanup.policy=compact");
+    cluster
+        .psql(&format!("{PAYMENTS}; CREATE TABLE {REVENUE}"))
+        .succeeds();
+    let total = "SELECT sum(cents) AS v FROM revenue";
+    cluster.becomes(total, "1000\n");
+    let notices_in = |pool: &str| {
+        let shell = format!("sql --pool {pool} -b {} -o csv -e", broker.address);
+        let mut query = Process::spawn(cluster.workspace.command(&shell).arg(total));
+        assert_eq!(
+            (query.exit_code(), &*query.stdout()),
+            (Some(0), "v\n1000\n")
+        );
+        query.stderr()
+    };
+
+    // The offsets look as if one partition lacked the marker of a commit. Only the job's pool knows better.
+    let bounds = runtime
+        .block_on(broker.client.bounds("revenue", &[0, 1, 2]))
+        .unwrap();
+    let (empty, _) = bounds.into_iter().find(|it| it.1.end == 0).unwrap();
+    let producer = Producer::transactional(Arc::clone(&broker.client), "open", TIME_LIMIT * 2);
+    let mut producer = runtime.block_on(producer).unwrap();
+    let row = NewRecord {
+        key: Some(b"{}"),
+        ..record("{}")
+    };
+    runtime
+        .block_on(producer.send(batches("revenue", empty, [row])))
+        .unwrap();
+    wait_until("the coordinator answers", || {
+        notices_in("default").is_empty()
+    });
+    assert!(notices_in("other").contains("may show a part of it"));
+    runtime.block_on(producer.abort()).unwrap();
+    wait_until("the notice ends", || notices_in("other").is_empty());
 }
 
 #[test]
