@@ -8,6 +8,15 @@ use crate::{DataType, Value, Zone};
 /// Both engines refuse with this to write a number whose own scale they do not have.
 pub const LOST_SCALE: &str = "this number is stored with the places of its column, so its text would differ from PostgreSQL's; use round(…, digits) or trim_scale(…) first";
 
+/// Whether these are the names that an engine gives to the members of `(a, b)`. Any other row is an
+/// object of a record, which is NULL only if it is absent.
+pub fn is_built_row<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> bool {
+    let is_numbered = |(at, name): (usize, &str)| {
+        name.strip_prefix('c').or(name.strip_prefix("EXPR$")) == Some(at.to_string().as_str())
+    };
+    names.len() > 0 && names.enumerate().all(is_numbered)
+}
+
 /// What a function takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FunctionKind {

@@ -26,7 +26,7 @@ pub enum SourceType {
     Jsonb,
     /// A type whose order is not known.
     Opaque,
-    /// A `numeric` of which the scale of each value is known.
+    /// A `numeric`, with what is known about the scales of its values.
     Numeric(Scale),
 }
 
@@ -39,6 +39,8 @@ pub enum Scale {
     Declared,
     /// The rows have the text of each value.
     InText,
+    /// They had several, as those of `coalesce(fee, 0)` do, and are stored with the largest.
+    Mixed,
 }
 
 impl SourceType {
@@ -55,6 +57,7 @@ impl SourceType {
             ("jsonb", _) => Self::Jsonb,
             ("opaque", _) => Self::Opaque,
             ("numeric", "whole") => Self::Numeric(Scale::Whole),
+            ("numeric", "mixed") => Self::Numeric(Scale::Mixed),
             ("numeric", "text") => Self::Numeric(Scale::InText),
             ("numeric", digits) if !digits.is_empty() => Self::Numeric(Scale::Declared),
             _ => return None,
@@ -163,6 +166,7 @@ impl fmt::Display for SourceType {
             Self::Opaque => f.write_str("opaque"),
             Self::Numeric(Scale::Whole) => f.write_str("numeric(whole)"),
             Self::Numeric(Scale::Declared) => f.write_str("numeric(declared)"),
+            Self::Numeric(Scale::Mixed) => f.write_str("numeric(mixed)"),
             Self::Numeric(Scale::InText) => f.write_str("numeric(text)"),
         }
     }

@@ -11,13 +11,14 @@ use std::sync::Arc;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{Expr as Planned, LogicalPlan, Projection};
 use datafusion::sql::sqlparser::ast::{
-    Expr, Ident, Query, Select, SelectItem, Statement, TableAlias, TableFactor, Visitor, VisitorMut,
+    Expr, GroupByExpr, Ident, Query, Select, SelectItem, Statement, TableAlias, TableFactor,
+    Visitor, VisitorMut,
 };
 use flow_model::{DataType, Field};
 
 use crate::catalog::{resolve, spelling};
 use crate::walk::{visit_relations, walk, walk_mut};
-use crate::{Catalog, Result, syntax};
+use crate::{Catalog, Error, Result, syntax};
 
 /// The spellings of the names of tables and columns, by their lower case.
 #[derive(Default)]
@@ -49,7 +50,7 @@ pub(crate) async fn fold(catalog: &Arc<dyn Catalog>, statement: &mut Statement) 
 }
 
 /// Folds the aliases that have another spelling in the statement or among the columns that its `plan`
-/// reads, and their uses. Returns `None` if there is none. The exact name of a column stays.
+/// reads, and their uses. Returns `None` if there is none. The exact name of a column or a member stays.
 pub(crate) fn fold_aliases(statement: &Statement, plan: &LogicalPlan) -> Result<Option<Statement>> {
     let mut names = Names::default();
     let _ = walk(statement, &mut names);
@@ -60,7 +61,8 @@ pub(crate) fn fold_aliases(statement: &Statement, plan: &LogicalPlan) -> Result<
     plan.apply_with_subqueries(|node| {
         if let LogicalPlan::TableScan(scan) = node {
             exact.insert(scan.table_name.table().to_owned());
-            exact.extend(node.schema().fields().iter().map(|it| it.name().clone()));
+            let fields = node.schema().as_arrow().flattened_fields();
+            exact.extend(fields.into_iter().map(|it| it.name().clone()));
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
@@ -74,6 +76,23 @@ pub(crate) fn fold_aliases(statement: &Statement, plan: &LogicalPlan) -> Result<
     let mut folded = statement.clone();
     let _ = walk_mut(&mut folded, &mut lower);
     Ok((folded != *statement).then_some(folded))
+}
+
+/// Checks a statement whose `folded` form has a subquery with two columns of one name, which DataFusion
+/// cannot plan. It runs as it is `written` unless it has a clause in which a name chooses between scopes.
+pub(crate) fn check_unfolded(written: &Statement, folded: &Statement) -> Result<()> {
+    let [written, folded] = [written, folded].map(|statement| {
+        let mut names = Names::default();
+        let _ = walk(statement, &mut names);
+        names
+    });
+    let is_changed = |name: &String| written.spellings.0.get(name) != folded.spellings.0.get(name);
+    match written.links_scopes || written.competing.iter().any(is_changed) {
+        true => Err(Error::unsupported(
+            "two columns of a subquery have names that differ only in case; rename one, or put it in double quotes",
+        )),
+        false => Ok(()),
+    }
 }
 
 /// Gives the results of a folded statement the names that they have as it is `written`.
@@ -96,12 +115,24 @@ struct Names {
     /// They are in lower case.
     aliases: BTreeSet<String>,
     spellings: Spellings,
+    /// The aliases that `GROUP BY`, `DISTINCT ON` or `ORDER BY` could name in place of an input column.
+    competing: BTreeSet<String>,
+    /// Whether it has a natural join, or a subquery that sees the enclosing query.
+    links_scopes: bool,
 }
 
 impl Names {
     fn add_alias(&mut self, alias: &Ident) {
         self.aliases.insert(alias.value.to_lowercase());
         self.spellings.add(&alias.value);
+    }
+
+    fn add_competing(&mut self, select: &Select) {
+        for item in &select.projection {
+            if let SelectItem::ExprWithAlias { alias, .. } = item {
+                self.competing.insert(alias.value.to_lowercase());
+            }
+        }
     }
 
     fn add_table(&mut self, alias: &TableAlias) {
@@ -116,10 +147,19 @@ impl Visitor for Names {
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<()> {
         let tables = query.with.iter().flat_map(|it| &it.cte_tables);
         tables.for_each(|it| self.add_table(&it.alias));
+        if let (Some(select), Some(_)) = (query.body.as_select(), &query.order_by) {
+            self.add_competing(select);
+        }
         ControlFlow::Continue(())
     }
 
     fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<()> {
+        let is_ungrouped =
+            matches!(&select.group_by, GroupByExpr::Expressions(keys, _) if keys.is_empty());
+        if !is_ungrouped || select.distinct.is_some() {
+            self.add_competing(select);
+        }
+        self.links_scopes |= crate::dialect::has_natural_join(select);
         for item in &select.projection {
             if let SelectItem::ExprWithAlias { alias, .. } = item {
                 self.add_alias(alias);
@@ -129,6 +169,7 @@ impl Visitor for Names {
     }
 
     fn pre_visit_table_factor(&mut self, table: &TableFactor) -> ControlFlow<()> {
+        self.links_scopes |= matches!(table, TableFactor::Derived { lateral: true, .. });
         if let TableFactor::Table {
             alias: Some(alias), ..
         }
@@ -152,6 +193,9 @@ impl Visitor for Names {
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
         match expr {
+            Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. } => {
+                self.links_scopes = true
+            }
             Expr::Identifier(name) => self.spellings.add(&name.value),
             Expr::CompoundIdentifier(parts) => {
                 parts.iter().for_each(|it| self.spellings.add(&it.value))

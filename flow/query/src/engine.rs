@@ -348,12 +348,20 @@ impl Engine {
         {
             Err(error) if OF_NAMES.contains(&error.code) => error,
             Ok(written) => {
-                if let Some(folded) = case_folding::fold_aliases(&statement, &written)?
-                    && let Ok(plan) = self.plan_named(folded, is_for_postgres, empty).await
+                let Some(folded) = case_folding::fold_aliases(&statement, &written)? else {
+                    return Ok(written);
+                };
+                return match self
+                    .plan_named(folded.clone(), is_for_postgres, empty)
+                    .await
                 {
-                    return case_folding::with_names_of(&written, plan);
-                }
-                return Ok(written);
+                    Err(error) if error.is_repeated_name() => {
+                        case_folding::check_unfolded(&statement, &folded).map(|()| written)
+                    }
+                    // PostgreSQL has no result then.
+                    Err(error) if OF_NAMES.contains(&error.code) => Ok(written),
+                    planned => case_folding::with_names_of(&written, planned?),
+                };
             }
             Err(error) => return Err(error),
         };

@@ -197,6 +197,8 @@ pub(crate) struct Query {
     pub(crate) order: Vec<Order>,
     pub(crate) limit: Option<usize>,
     pub(crate) offset: usize,
+    /// Its tokens, if it has the grammar of queries and no other query encloses it.
+    pub(crate) tokens: Option<std::sync::Arc<crate::parse::Parser>>,
     pub(crate) position: Position,
 }
 
@@ -224,8 +226,6 @@ pub(crate) struct Select {
     pub(crate) having: Option<Term>,
     pub(crate) windows: Vec<(Name, Window)>,
     pub(crate) qualify: Option<Term>,
-    /// By position, the alias that an item of `ORDER BY` or `DISTINCT ON` names if unquoted names have no case.
-    pub(crate) named_aliases: std::collections::BTreeMap<Position, String>,
 }
 
 /// An item of `FROM`, and how it joins the items before it.

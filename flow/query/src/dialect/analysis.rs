@@ -11,14 +11,16 @@ use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNode};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
+use datafusion::functions::core::expr_fn::{get_field, r#struct};
 use datafusion::logical_expr::expr::{Cast, WindowFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::merge_schema;
 use datafusion::logical_expr::{
     AggregateUDF, Distinct, Expr, ExprSchemable, LogicalPlan, Operator, Projection, Subquery,
-    WindowFrame, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition,
+    WindowFrame, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition, when,
 };
 use datafusion::optimizer::AnalyzerRule;
+use flow_model::dialect::is_built_row;
 
 use super::aggregates::in_own_order;
 use super::call::Call;
@@ -132,6 +134,18 @@ impl Types<'_> {
         }
     }
 
+    /// Returns the members of a row that a query has built.
+    fn members(self, row: &Expr) -> Option<Vec<Expr>> {
+        let DataType::Struct(fields) = self.of(row) else {
+            return None;
+        };
+        let names = fields.iter().map(|it| it.name().as_str());
+        is_built_row(names.clone()).then(|| match row {
+            Expr::ScalarFunction(it) if it.name() == "struct" => it.args.clone(),
+            _ => names.map(|it| get_field(row.clone(), it)).collect(),
+        })
+    }
+
     fn check_order(self, expr: &Expr) -> Result<()> {
         match is_jsonb(&self.of(expr)) {
             true => Err(super::invalid(flow_model::SourceType::Jsonb.refusal("ordering")).into()),
@@ -141,6 +155,17 @@ impl Types<'_> {
 
     /// Corrects an operand of which only the order matters.
     fn order(self, expr: &mut Expr) -> Result<()> {
+        if let Some(members) = self.members(expr) {
+            // A NULL is the greatest member.
+            let mut keys = Vec::new();
+            for mut member in members {
+                keys.push(member.clone().is_null());
+                self.order(&mut member)?;
+                keys.push(member);
+            }
+            *expr = when(expr.clone().is_not_null(), r#struct(keys)).end()?;
+            return Ok(());
+        }
         self.check_order(expr)?;
         self.equate(expr)?;
         match self.of(expr) {
@@ -197,12 +222,14 @@ impl Types<'_> {
                 (keys.filter(|it| it.is_volatile())).try_for_each(|it| self.group(it))?;
             }
             LogicalPlan::Distinct(Distinct::On(distinct)) => {
-                let order = distinct.sort_expr.iter_mut().flatten();
-                let mut keys = distinct
-                    .on_expr
-                    .iter_mut()
-                    .chain(order.map(|it| &mut it.expr));
-                keys.try_for_each(|it| self.equate(it))?;
+                // The order starts with the keys, and the rest of it chooses each key's row.
+                for key in distinct.sort_expr.iter_mut().flatten() {
+                    match distinct.on_expr.contains(&key.expr) {
+                        true => self.equate(&mut key.expr)?,
+                        false => self.order(&mut key.expr)?,
+                    }
+                }
+                (distinct.on_expr.iter_mut()).try_for_each(|it| self.equate(it))?;
             }
             _ => {}
         }
@@ -242,7 +269,20 @@ impl Types<'_> {
             }
             Expr::Case(case) if case.expr.is_some() => {
                 let tests = case.when_then_expr.iter_mut().map(|(test, _)| test);
-                (case.expr.iter_mut().chain(tests)).try_for_each(|it| self.equate(it))?;
+                for operand in case.expr.iter_mut().chain(tests) {
+                    self.equate(operand)?;
+                    self.unsign_zeros(operand);
+                }
+            }
+            Expr::IsNull(row) if let Some(members) = self.members(row) => {
+                let all = members.into_iter().map(Expr::is_null).reduce(Expr::and);
+                expr = all.into_iter().fold(expr, Expr::or);
+            }
+            Expr::IsNotNull(row) if let Some(members) = self.members(row) => {
+                expr = members
+                    .into_iter()
+                    .map(Expr::is_not_null)
+                    .fold(expr, Expr::and);
             }
             Expr::InSubquery(it) => self.equate_subquery(&mut it.expr, &mut it.subquery)?,
             Expr::SetComparison(it) => self.equate_subquery(&mut it.expr, &mut it.subquery)?,
@@ -257,6 +297,11 @@ impl Types<'_> {
             Expr::ScalarFunction(it) => {
                 self.check_scales(it.func.name(), &it.args)?;
                 if ranks(it.func.name()) {
+                    if it.args.iter().any(|it| self.members(it).is_some()) {
+                        return Err(
+                            unsupported("greatest or least of rows, rather than CASE,").into()
+                        );
+                    }
                     it.args.iter_mut().for_each(|it| self.rank(it));
                 } else if it.func.name().starts_with("array_position")
                     && contains(&self.of(&it.args[0]), is_encoded)

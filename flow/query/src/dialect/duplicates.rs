@@ -95,3 +95,12 @@ pub(super) fn group_keys(keys: &mut [Expr]) -> Vec<&mut Expr> {
         plain => plain.iter_mut().collect(),
     }
 }
+
+/// Returns the expressions of a node, with the keys of grouping sets in place of the sets.
+pub(super) fn expressions(plan: &LogicalPlan) -> Vec<Expr> {
+    let flat = |expr| match expr {
+        Expr::GroupingSet(sets) => sets.distinct_expr().into_iter().cloned().collect(),
+        other => vec![other],
+    };
+    plan.expressions().into_iter().flat_map(flat).collect()
+}

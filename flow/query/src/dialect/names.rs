@@ -125,6 +125,12 @@ impl SharingJoin {
     }
 }
 
+pub(crate) fn has_natural_join(select: &Select) -> bool {
+    SharingJoin::all_of(select)
+        .iter()
+        .any(|it| it.names.is_none())
+}
+
 fn shared_column(joins: &[SharingJoin], name: &Ident) -> Option<Expr> {
     let sharing = joins.iter().filter(|it| it.may_share(&name.value));
     let sides = String::from_iter(sharing.map(|it| it.side));

@@ -6,7 +6,7 @@ use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, LogicalPlan};
 
 use super::call::Call;
-use super::scales::of_table;
+use super::scales::{Loss, of_table};
 use super::type_rules::{Class, WHOLE, has_variable_scale};
 
 /// Whether a value that is computed from the columns of `input` is such a number.
@@ -49,7 +49,7 @@ fn of_plan(plan: &LogicalPlan) -> Vec<bool> {
     let fields = plan.schema().fields();
     let exprs = match plan {
         LogicalPlan::TableScan(scan) => {
-            let columns = fields.iter().zip(of_table(scan));
+            let columns = fields.iter().zip(of_table(scan, Loss::Padded));
             return columns
                 .map(|(it, is_padded)| {
                     !is_padded && *it.data_type() != WHOLE && !has_variable_scale(it.data_type())

@@ -20,7 +20,7 @@ use super::arrays::QUANTIFIED;
 use super::call::{INT, Overload, overload};
 use super::datum::Datum;
 use super::distinct_values::SORTED;
-use super::duplicates::show_original_keys;
+use super::duplicates::{expressions, show_original_keys};
 use super::invalid;
 use super::planner::{call, literal_text, wrap};
 use super::type_rules::{Class, element_type};
@@ -108,7 +108,7 @@ fn column_types(plan: &LogicalPlan) -> Vec<Option<SourceType>> {
             (0..columns.len()).map(first).collect()
         }
         _ => {
-            let (scope, exprs) = (Scope::of(&inputs, &[]), plan.expressions());
+            let (scope, exprs) = (Scope::of(&inputs, &[]), expressions(plan));
             let own = |column: Column| {
                 let mut exprs = exprs.iter().filter(|it| it.try_as_col().is_none());
                 let made = exprs

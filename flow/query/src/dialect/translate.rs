@@ -22,7 +22,7 @@ use super::names::{
 use super::planner::{CAST, LIKE_OTHERS, UNIFY};
 use super::series::{self, SERIES};
 use super::type_rules::Class;
-use super::{input, intervals, unsupported, varchar};
+use super::{input, intervals, row_comparisons, unsupported, varchar};
 use crate::syntax::parts;
 use crate::system::PG_CATALOG;
 use crate::walk::{visit_expressions, visit_relations, walk_mut};
@@ -79,6 +79,14 @@ impl VisitorMut for Translator {
         ControlFlow::Continue(())
     }
 
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
+        select
+            .selection
+            .iter_mut()
+            .for_each(row_comparisons::keep_long_lists);
+        ControlFlow::Continue(())
+    }
+
     fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<Error> {
         flow(resolve_select(select))
     }
@@ -91,8 +99,7 @@ impl VisitorMut for Translator {
         quote_fields(expr);
         bind_minus(expr);
         keep_least_bigint(expr);
-        expand_rows(expr);
-        ControlFlow::Continue(())
+        flow(row_comparisons::expand(expr))
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
@@ -217,7 +224,7 @@ fn is_number(expr: &Expr) -> bool {
     }
 }
 
-fn is_row(expr: &Expr) -> bool {
+pub(super) fn is_row(expr: &Expr) -> bool {
     match expr {
         Expr::Nested(inner) => is_row(inner),
         Expr::Function(it) => it.name.to_string().eq_ignore_ascii_case("row"),
@@ -588,7 +595,7 @@ fn unnamed(arguments: &mut [FunctionArg]) -> impl Iterator<Item = &mut Expr> {
     })
 }
 
-fn arguments(function: &mut Function) -> Vec<&mut Expr> {
+pub(super) fn arguments(function: &mut Function) -> Vec<&mut Expr> {
     match &mut function.args {
         FunctionArguments::List(list) => unnamed(&mut list.args).collect(),
         _ => Vec::new(),
@@ -612,68 +619,9 @@ fn fetch_as_limit(query: &mut Query) {
     });
 }
 
-fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
+pub(super) fn binary(left: Expr, op: BinaryOperator, right: Expr) -> Expr {
     let (left, right) = (Box::new(left), Box::new(right));
     Expr::Nested(Box::new(Expr::BinaryOp { left, op, right }))
-}
-
-/// Compares rows member by member, so that a NULL among them has its effect.
-fn compare_rows(left: &[Expr], op: &BinaryOperator, right: &[Expr]) -> Option<Expr> {
-    use BinaryOperator::{And, Eq, Gt, GtEq, Lt, LtEq, NotEq, Or};
-    let (([a], [b]) | ([a, _, ..], [b, _, ..])) = (left, right) else {
-        return None;
-    };
-    let first = |op| binary(a.clone(), op, b.clone());
-    if left.len() == 1 {
-        return Some(first(op.clone()));
-    }
-    let rest = compare_rows(&left[1..], op, &right[1..])?;
-    match op {
-        Eq => Some(binary(first(Eq), And, rest)),
-        NotEq => Some(binary(first(NotEq), Or, rest)),
-        Lt | LtEq => Some(binary(first(Lt), Or, binary(first(Eq), And, rest))),
-        Gt | GtEq => Some(binary(first(Gt), Or, binary(first(Eq), And, rest))),
-        _ => None,
-    }
-}
-
-fn expand_rows(expr: &mut Expr) {
-    /// Longer rows and lists stay with DataFusion, as they would nest too deeply.
-    const MEMBERS_MAX: usize = 100;
-    let compare = |left: &Expr, op: &BinaryOperator, right: &Expr| match (left, right) {
-        (Expr::Tuple(left), Expr::Tuple(right)) if left.len() <= MEMBERS_MAX => {
-            compare_rows(left, op, right)
-        }
-        _ => None,
-    };
-    let test_members = |row: &Expr, test: fn(Box<Expr>) -> Expr| match row {
-        Expr::Tuple(members) if members.len() <= MEMBERS_MAX => {
-            let tests = members.iter().map(|it| test(Box::new(it.clone())));
-            tests.reduce(|a, b| binary(a, BinaryOperator::And, b))
-        }
-        _ => None,
-    };
-    let expanded = match &*expr {
-        Expr::BinaryOp { left, op, right } => compare(left, op, right),
-        Expr::IsNull(row) => test_members(row, Expr::IsNull),
-        Expr::IsNotNull(row) => test_members(row, Expr::IsNotNull),
-        Expr::InList {
-            expr: row,
-            list,
-            negated,
-        } if list.len() <= MEMBERS_MAX => {
-            let (op, joint) = match negated {
-                true => (BinaryOperator::NotEq, BinaryOperator::And),
-                false => (BinaryOperator::Eq, BinaryOperator::Or),
-            };
-            let tests: Option<Vec<_>> = list.iter().map(|it| compare(row, &op, it)).collect();
-            tests.and_then(|all| all.into_iter().reduce(|a, b| binary(a, joint.clone(), b)))
-        }
-        _ => None,
-    };
-    if let Some(expanded) = expanded {
-        *expr = expanded;
-    }
 }
 
 /// Changes a call in place, or returns what replaces it.

@@ -1,5 +1,7 @@
 //! Tokens, and a cursor over those of one statement.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use flow_model::Options;
 use flow_plan::Position;
 use sqlparser::dialect::{Dialect, SnowflakeDialect};
@@ -85,6 +87,10 @@ pub(crate) struct Parser {
     pub(crate) ambiguous_comment: Option<Position>,
     /// The names of the `WITH` clauses in scope.
     pub(super) locals: Vec<String>,
+    /// Whether the cursor is inside a query.
+    pub(super) is_in_query: bool,
+    /// The names that queries have given to their tables and results so far.
+    pub(super) aliases: Vec<String>,
     /// The other tables that queries have named so far, with their hints.
     pub(crate) tables: Vec<(Name, Options)>,
 }
@@ -200,6 +206,43 @@ impl Parser {
         parser
     }
 
+    /// Returns a parser of the tokens from `start` up to the cursor.
+    pub(super) fn since(&self, start: usize) -> Self {
+        Self {
+            tokens: self.tokens[start..self.at].to_vec(),
+            end: self.position(),
+            aliases: self.aliases.clone(),
+            ..Self::default()
+        }
+    }
+
+    /// As [`Self::lenient`], with each alias and its uses in lower case if it has another spelling among
+    /// the tokens or the `exact` names, which stay. Returns `None` if that changes nothing.
+    pub(crate) fn with_folded_aliases(&self, exact: &BTreeSet<String>) -> Option<Self> {
+        let aliases = BTreeMap::from_iter(self.aliases.iter().map(|it| (it.to_lowercase(), it)));
+        let names = self
+            .tokens
+            .iter()
+            .filter(|it| matches!(it.class, Class::Word | Class::Quoted));
+        let contested =
+            BTreeSet::from_iter(names.map(|it| &it.text).chain(exact).filter_map(|name| {
+                let lower = name.to_lowercase();
+                (*aliases.get(&lower)? != name).then_some(lower)
+            }));
+        let (mut parser, mut is_changed) = (self.lenient(), false);
+        for word in parser
+            .tokens
+            .iter_mut()
+            .filter(|it| it.class == Class::Word)
+        {
+            let lower = word.text.to_lowercase();
+            if lower != word.text && contested.contains(&lower) && !exact.contains(&word.text) {
+                (word.text, is_changed) = (lower, true);
+            }
+        }
+        is_changed.then_some(parser)
+    }
+
     /// Returns the tokens from `start` up to the cursor as SQL.
     pub(super) fn text_since(&self, start: usize) -> String {
         let texts = self.tokens[start..self.at].iter().map(|it| match it.class {
@@ -213,16 +256,6 @@ impl Parser {
         self.tokens
             .get(self.at)
             .map_or(self.end, |token| token.position)
-    }
-
-    /// Returns the name that starts at a position, in lower case unless it is quoted.
-    pub(super) fn folded_name_at(&self, position: Position) -> Option<String> {
-        let at = self.tokens.partition_point(|it| it.position < position);
-        let token = self.tokens.get(at)?;
-        Some(match token.class == Class::Word {
-            true => token.text.to_ascii_lowercase(),
-            false => token.text.clone(),
-        })
     }
 
     pub(super) fn class(&self, ahead: usize) -> Option<Class> {

@@ -281,12 +281,18 @@ impl Parser {
             if !args.is_empty() {
                 self.count_copied(length)?;
             }
+            let candidate = self.position();
             args.push(match &subject {
                 None => self.term()?,
                 Some(subject) => Term::call(
                     "IN",
                     [vec![subject.clone()], self.list(Self::term)?].concat(),
-                    subject.position,
+                    // The planner tells this from a written `IN` of rows by its position.
+                    if subject.function() == "ROW" {
+                        candidate
+                    } else {
+                        subject.position
+                    },
                 ),
             });
             self.expect("THEN")?;

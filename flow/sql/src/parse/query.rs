@@ -25,11 +25,22 @@ impl Parser {
         self.parenthesized(Self::query).map(Box::new)
     }
 
-    pub(super) fn query(&mut self) -> Result<Query> {
+    pub(crate) fn query(&mut self) -> Result<Query> {
+        let (start, is_inner) = (self.at, std::mem::replace(&mut self.is_in_query, true));
+        let mut parsed = self.clauses();
+        self.is_in_query = is_inner;
+        if let Ok(query) = &mut parsed {
+            query.tokens = (self.is_lenient && !is_inner).then(|| self.since(start).into());
+        }
+        parsed
+    }
+
+    fn clauses(&mut self) -> Result<Query> {
         self.nested(|parser| {
             let position = parser.position();
             let view = |parser: &mut Self| {
-                let (name, columns) = (parser.name()?, parser.names()?);
+                let (name, columns) = (parser.name()?, parser.column_aliases()?);
+                parser.aliases.push(name.text.clone());
                 parser.expect("AS")?;
                 if parser.is_lenient {
                     parser.eat_any(&["MATERIALIZED", "NOT MATERIALIZED"]);
@@ -47,10 +58,7 @@ impl Parser {
             let with = parser
                 .clause("WITH", |parser| parser.list(view))?
                 .unwrap_or_default();
-            let (mut body, order) = (parser.unions()?, parser.order_by()?);
-            if let Body::Select(select) = &mut body {
-                parser.note_named_aliases(select, &order);
-            }
+            let (body, order) = (parser.unions()?, parser.order_by()?);
             if parser.is_lenient {
                 parser.eat("LIMIT ALL");
             }
@@ -79,24 +87,10 @@ impl Parser {
                 order,
                 limit,
                 offset,
+                tokens: None,
                 position,
             })
         })
-    }
-
-    fn note_named_aliases(&self, select: &mut Select, order: &[Order]) {
-        for term in order.iter().map(|it| &it.term).chain(&select.distinct_on) {
-            let mut aliases = select.items.iter().filter_map(|it| it.1.as_ref());
-            if let TermKind::Name(_) = term.kind
-                && let Some(name) = self.folded_name_at(term.position)
-                && let Some(alias) =
-                    aliases.find(|it| self.folded_name_at(it.position).as_ref() == Some(&name))
-            {
-                select
-                    .named_aliases
-                    .insert(term.position, alias.text.clone());
-            }
-        }
     }
 
     fn unions(&mut self) -> Result<Body> {
@@ -182,12 +176,13 @@ impl Parser {
                 parser.expect("AS").and_then(|()| parser.window())?,
             ))
         };
+        let has_keys = self.is_lenient && self.eat("DISTINCT ON");
         let mut select = Select {
-            distinct_on: match self.is_lenient && self.eat("DISTINCT ON") {
+            distinct_on: match has_keys {
                 true => self.group(Self::term)?,
                 false => Vec::new(),
             },
-            distinct: self.eat_any(&["DISTINCT", "ALL"]) == Some("DISTINCT"),
+            distinct: !has_keys && self.eat_any(&["DISTINCT", "ALL"]) == Some("DISTINCT"),
             items: self.list(|parser| Ok((parser.term()?, parser.alias()?)))?,
             from: self.clause("FROM", Self::joins)?.unwrap_or_default(),
             filter: self.clause("WHERE", Self::term)?,
@@ -197,17 +192,23 @@ impl Parser {
                 .clause("WINDOW", |parser| parser.list(window))?
                 .unwrap_or_default(),
             qualify: self.clause("QUALIFY", Self::term)?,
-            named_aliases: Default::default(),
         };
-        self.note_named_aliases(&mut select, &[]);
         hints.apply(&mut select.from)?;
         Ok(Body::Select(Box::new(select)))
     }
 
     fn alias(&mut self) -> Result<Option<Name>> {
-        (self.eat("AS") || self.is_name())
+        let alias = (self.eat("AS") || self.is_name())
             .then(|| self.name())
-            .transpose()
+            .transpose()?;
+        self.aliases.extend(alias.iter().map(|it| it.text.clone()));
+        Ok(alias)
+    }
+
+    fn column_aliases(&mut self) -> Result<Vec<Name>> {
+        let names = self.names()?;
+        self.aliases.extend(names.iter().map(|it| it.text.clone()));
+        Ok(names)
     }
 
     fn joins(&mut self) -> Result<Vec<Joined>> {
@@ -219,7 +220,7 @@ impl Parser {
             let (as_of, alias, columns) = (
                 self.clause("FOR SYSTEM_TIME AS OF", Self::term)?,
                 self.alias()?,
-                self.names()?,
+                self.column_aliases()?,
             );
             let (on, using) = if items.is_empty() {
                 (None, None)

@@ -19,6 +19,9 @@ const BEFORE_EXPRESSION: &str = "SELECT DISTINCT WHERE HAVING QUALIFY ON BY AND 
 /// Functions that need event time.
 const WINDOWS: &str = "TUMBLE HOP CUMULATE SESSION CURRENT_WATERMARK";
 
+/// The functions of streams that PostgreSQL has too.
+const HOMONYMS: [&str; 5] = ["REGEXP_SUBSTR", "SHA224", "SHA256", "SHA384", "SHA512"];
+
 /// Returns the other functions that only streams have. The planner itself evaluates `TYPEOF`.
 fn stream_functions() -> impl Iterator<Item = &'static str> {
     let aggregates = flow_plan::AGGREGATES
@@ -109,11 +112,27 @@ impl Parser {
     /// Whether it has a hint, a window, a join or a function that the engine for queries lacks.
     pub(crate) fn needs_stream(&mut self) -> bool {
         let found = self.survey(|parser| {
+            (parser.is_lateral_unnest() || parser.is_call_of(HOMONYMS.into_iter())).then_some(())
+        });
+        !found.is_empty() || self.needs_flink()
+    }
+
+    /// Whether it calls one of Flink's functions for random values.
+    pub(crate) fn is_random(&mut self) -> bool {
+        let found = self.survey(|it| it.is_call_of(["RAND", "UUID"].into_iter()).then_some(()));
+        !found.is_empty()
+    }
+
+    /// Whether it has a hint, a window or a function that PostgreSQL lacks too.
+    pub(crate) fn needs_flink(&mut self) -> bool {
+        let found = self.survey(|parser| {
             if let Some(hint) = parser.take(Class::Hint) {
                 let hint = hint.to_uppercase();
                 return (hint.contains("OPTIONS") || hint.contains("STATE_TTL")).then_some(());
             }
-            (parser.is_lateral_unnest() || parser.is_call_of(stream_functions())).then_some(())
+            parser
+                .is_call_of(stream_functions().filter(|it| !HOMONYMS.contains(it)))
+                .then_some(())
         });
         !found.is_empty() || self.needs_event_time()
     }

@@ -67,7 +67,7 @@ pub(super) fn bindings(table: Option<&Name>, items: Vec<Named>) -> Vec<Binding> 
         .collect()
 }
 
-fn fields(row: &Expr) -> Vec<Named> {
+pub(super) fn fields(row: &Expr) -> Vec<Named> {
     let (DataType::Row(fields), None) = (&row.data_type, SourceType::of(&row.data_type)) else {
         return Vec::new();
     };

@@ -43,6 +43,8 @@ pub(crate) struct Cluster {
     pub(crate) rules: Rules,
     /// Whether a shell runs the statement, and waits for its end.
     pub(crate) is_interactive: bool,
+    /// Whether a shell runs the statement, and PostgreSQL could not.
+    returns_doubles: bool,
     /// Whether the statement reads topics only up to their present ends.
     pub(super) is_finite: bool,
     /// Whether the statement, or a view that it reads, has a division.
@@ -71,6 +73,9 @@ pub(crate) struct Cluster {
     tokens: Option<Arc<Parser>>,
     /// The columns that each table had when the stored view that is being planned was created.
     pub(super) known_columns: std::collections::BTreeMap<String, Vec<String>>,
+    pub(super) reading: super::case_folding::Reading,
+    /// The names with capitals that the tables so far also have in lower case.
+    pub(super) case_twins: std::collections::BTreeSet<String>,
     pub(super) mixed_scales: super::scales::MixedScales,
     /// The sinks of the statements that were [exact](Self::is_exact).
     pub(super) exact_sinks: Vec<usize>,
@@ -95,20 +100,27 @@ impl Cluster {
 
     /// Whether the statement is a job without event time, all of which a query could compute.
     pub(super) fn is_timeless_job(&self) -> bool {
-        self.keeps_decimals() && self.rules == Rules::Query
+        self.is_exact() && !self.is_interactive && self.rules == Rules::Query
     }
 
-    /// Whether quotients and averages are decimals. A shell returns doubles, as for any query.
+    /// Chooses the rules for one value of a shell's `INSERT`.
+    pub(super) fn set_exact(&mut self, is_exact: bool) {
+        self.has_exact_rules = is_exact && self.catalog.iter().any(|it| it.has_exact_rules());
+        self.returns_doubles = false;
+    }
+
+    /// Whether quotients and averages are decimals.
     pub(super) fn keeps_decimals(&self) -> bool {
-        self.is_exact() && !self.is_interactive
+        self.is_exact() && !self.returns_doubles
     }
 
     /// What a view's plan depends on, of the statement that reads it.
-    pub(super) fn mode(&self) -> (Rules, [bool; 4]) {
+    pub(super) fn mode(&self) -> (Rules, [bool; 5]) {
         (
             self.rules,
             [
                 self.is_finite,
+                self.returns_doubles,
                 self.divides,
                 self.prefers_typed,
                 self.has_record_columns,
@@ -148,6 +160,7 @@ impl Planner<'_> {
                 .iter()
                 .all(|it| planner.rules_of(&it.0) <= planner.cluster.rules)
             && planner.execute_as_written(statement, position).is_ok()
+            && planner.may_fold_all(&tokens)
         {
             *self = planner;
             return Ok(());
@@ -224,6 +237,21 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// Whether a statement that reads no table has the semantics of queries. Flink has no tables of the
+    /// cluster, so their rows do.
+    fn means_query(&self, statement: &Statement, parser: &mut Parser) -> bool {
+        let applies = match statement {
+            Statement::Insert { table, .. } => {
+                self.is_of_cluster(table)
+                    && self.rules_of(table) != Rules::Flink
+                    && !parser.needs_flink()
+            }
+            Statement::Query(_) => self.cluster.is_interactive && !parser.needs_flink(),
+            other => self.stores_result(other),
+        };
+        applies && !parser.is_random()
+    }
+
     /// Parses a statement, and sets the rules for it.
     pub(crate) fn parse(&mut self, parser: &mut Parser) -> Result<Statement> {
         (self.cluster.rules, self.cluster.is_finite) = (Rules::Flink, false);
@@ -237,13 +265,13 @@ impl Planner<'_> {
         let parsed = lenient.statement();
         let tables = lenient.tables.iter();
         let mut rules = Vec::from_iter(tables.map(|(name, _)| self.rules_of(name)));
-        // Flink has no tables of the cluster, so one that is made of constants means what its query does.
+        self.cluster.returns_doubles = self.cluster.is_interactive && parser.needs_flink();
         let is_view = parser.is("CREATE") && parser.names_materialized_view();
         if rules.is_empty()
-            && (is_view || parsed.as_ref().is_ok_and(|it| self.stores_result(it)))
+            && (is_view || parsed.as_ref().is_ok_and(|it| self.means_query(it, parser)))
             && self.cluster.catalog.iter().any(|it| it.has_exact_rules())
         {
-            // Such a table is computed once, so it may store the current time.
+            // Such rows are computed once, so they may have the current time.
             let is_timed = !is_view && parser.has_name(|it| CLOCKS.contains(&&*it.to_uppercase()));
             rules.push(if is_timed {
                 Rules::Stream

@@ -11,6 +11,7 @@ use flow_model::{DataType, SourceType, Zone, decimal};
 
 use super::bind::Scope;
 use super::flink_functions::Usage;
+use super::null_tests::null_test;
 use super::scales::{self, has_variable_scale};
 use super::{Planner, spelling};
 use crate::ast::{Term, TermKind, VERBATIM};
@@ -99,16 +100,6 @@ pub(super) fn returns_rows(term: &Term) -> bool {
     RETURNING_ROWS.contains(&term.function())
 }
 
-/// Returns the members of the row in `(a, b) IS [NOT] NULL`, and whether the test has `NOT`.
-fn tested_members(term: &Term) -> Option<(&[Term], bool)> {
-    match (term.function(), &term.args[..]) {
-        ("IS NULL", [row]) if row.function() == "ROW" => Some((&row.args, false)),
-        // Unlike a `NOT` before the test, this one has no position of its own.
-        ("NOT", [test]) if test.position == term.position => Some((tested_members(test)?.0, true)),
-        _ => None,
-    }
-}
-
 impl Operand {
     fn sql(&self, is_guarded: bool, columns: &mut Vec<Expr>) -> String {
         match &self.form {
@@ -190,18 +181,8 @@ impl Planner<'_> {
 
     /// Resolves a term of a statement that has a dialect.
     pub(super) fn operand(&mut self, scope: &mut Scope, term: &Term) -> Result<Operand> {
-        if let Some((members, is_negated)) = tested_members(term) {
-            let mut tests = vec![super::rewrite::truth(true)];
-            for member in members {
-                let mut test = flow_expr::call("IS NULL", vec![self.resolve(scope, member)?]);
-                if is_negated {
-                    test = test.and_then(|it| flow_expr::call("NOT", vec![it]));
-                }
-                tests.push(test.at(term.position)?);
-            }
-            return flow_expr::call("AND", tests)
-                .map(Operand::from)
-                .at(term.position);
+        if let Some(test) = null_test(term) {
+            return self.tested(scope, term, test);
         }
         let is_plain = match &term.kind {
             TermKind::Call(call) => {
@@ -222,7 +203,7 @@ impl Planner<'_> {
             }
             _ => !self.plan.settings.has_legacy_casts,
         };
-        let Some((name, args, template)) = spelling::operation(term).filter(|_| is_plain) else {
+        let Some((_, args, _)) = spelling::operation(term).filter(|_| is_plain) else {
             let mut expr = self.resolve_without_dialect(scope, term)?;
             if matches!(term.kind, TermKind::Literal(_)) {
                 expr = exact_literal(&expr).unwrap_or(expr);
@@ -249,7 +230,24 @@ impl Planner<'_> {
             return self.selected_elements(scope, term).map(Operand::from);
         }
 
-        let mut args = self.operands(scope, args)?;
+        let args = self.operands(scope, args)?;
+        self.applied(scope, term, args)
+    }
+
+    /// Applies the operation of a call or a cast to its operands.
+    pub(super) fn applied(
+        &mut self,
+        scope: &Scope,
+        term: &Term,
+        mut args: Vec<Operand>,
+    ) -> Result<Operand> {
+        let (name, _, template) =
+            spelling::operation(term).expect("only an operation has operands");
+        // `CASE (a, b) WHEN` compares rows as values, in which NULLs are equal.
+        if name == "IN" && term.args[0].function() == "ROW" && term.position > term.args[0].position
+        {
+            args.iter_mut().for_each(|it| it.form = None);
+        }
         self.type_literals(name, term, &mut args)
             .at(term.position)?;
         let (expr, is_writable) = self

@@ -171,6 +171,7 @@ error
                 (node, self.scope_of(node).bindings)
             }
         };
+        self.note_exact_names(&item.table, &columns);
         for column in &mut columns {
             column.expr = renumber(&column.expr, |column| offset + column);
         }
@@ -303,6 +304,9 @@ error
             let widens = right.is_numeric()
                 && !right.is_integer()
                 && (left.is_integer() || (right.is_approximate() && left != right));
+            if super::scales::differ(pair.iter()) {
+                self.cluster.mixed_scales.names.push(name.text.clone());
+            }
             merged.push((
                 name.text.clone(),
                 if item.kind.keeps(1) || (widens && self.cluster.is_exact()) {

@@ -4,6 +4,7 @@
 mod aggregates;
 mod alter;
 mod bind;
+mod case_folding;
 mod catalog;
 mod clock;
 mod cluster;
@@ -26,6 +27,7 @@ mod lookup;
 mod namespace;
 mod new_rows;
 mod new_table;
+mod null_tests;
 mod over;
 mod pattern;
 mod record_columns;

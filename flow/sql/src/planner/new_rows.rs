@@ -1,13 +1,14 @@
 //! `INSERT … VALUES` into a table of the cluster. As in PostgreSQL, text and numbers are converted
 //! to the types of their columns, and a value that does not fit is an error.
 
-use flow_expr::{Context, Expr, ExprKind, standard};
+use flow_expr::{Context, Expr, ExprKind, source_types, standard};
 use flow_model::time::{parse_short_time, parse_short_timestamp};
 use flow_model::{DataType, Options, Timestamp, Value, Zone};
 
 use super::Planner;
 use super::bind::Scope;
 use super::cluster::Rules;
+use super::scales::has_variable_scale;
 use crate::ast::{Name, Term, TermKind};
 use crate::{Access, At, KEY_COLUMN, Result, fail};
 
@@ -270,8 +271,13 @@ impl Planner<'_> {
             }
             (TermKind::Cast(declared, false), ..) if declared.length.is_none() => {
                 let value = self.unconverted(&term.args[0], &declared.data_type)?;
-                convert(value, &declared.data_type, self.plan.settings.zone)
-                    .at(term.args[0].position)?
+                match declared.data_type {
+                    DataType::String if value.data_type != DataType::String => {
+                        self.computed_value(term, to)?
+                    }
+                    _ => convert(value, &declared.data_type, self.plan.settings.zone)
+                        .at(term.args[0].position)?,
+                }
             }
             (_, "ARRAY", DataType::Array(_)) if term.args.is_empty() => {
                 Expr::literal(Value::List(Vec::new().into()), to.clone())
@@ -285,8 +291,28 @@ impl Planner<'_> {
             (_, "ROW", DataType::Row(fields)) if fields.len() == term.args.len() => {
                 self.constructed(term, fields.iter().map(|it| &it.data_type))?
             }
+            (TermKind::Call(_), ..) => self.computed_value(term, to)?,
             _ => self.bind(&mut Scope::default(), term)?,
         })
+    }
+
+    /// Binds a value with the functions and the arithmetic of queries.
+    fn computed_value(&mut self, term: &Term, to: &DataType) -> Result<Expr> {
+        self.cluster.set_exact(true);
+        let value = match self.cluster.dialect() {
+            Some(_) => self.operand(&mut Scope::default(), term).and_then(|value| {
+                // A double keeps the digits of a small quotient, which a decimal would round away.
+                match to.is_approximate() && has_variable_scale(&value.expr.data_type) {
+                    true => self.computed("CAST({0} AS double precision)", &[value]),
+                    false => source_types::text(value.expr),
+                }
+                .at(term.position)
+            }),
+            None => self.bind(&mut Scope::default(), term),
+        };
+        self.cluster.set_exact(false);
+        // The dialect's advice is about views.
+        value.or_else(|error| self.bind(&mut Scope::default(), term).and(Err(error)))
     }
 
     /// Binds a constructor, whose arguments get these types.

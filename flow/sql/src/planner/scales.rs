@@ -55,6 +55,13 @@ impl MixedScales {
         }
     }
 
+    /// Whether a column mixes scales although its type has a fixed one.
+    pub(super) fn are_hidden_in(&self, name: &str, data_type: &DataType) -> bool {
+        element(data_type).scale() > 0
+            && !has_variable_scale(data_type)
+            && self.names.iter().any(|it| it == name)
+    }
+
     /// Notes that a column is also known by another name.
     pub(super) fn rename(&mut self, old: &str, new: &str) {
         if self.names.iter().any(|it| it == old) {

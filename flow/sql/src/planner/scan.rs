@@ -163,6 +163,12 @@ impl Planner<'_> {
                 expr.data_type = source.tagged(&expr.data_type);
             }
         }
+        let mixed =
+            (definition.source_types.iter()).filter(|it| it.1 == SourceType::Numeric(Scale::Mixed));
+        self.cluster
+            .mixed_scales
+            .names
+            .extend(mixed.map(|it| it.0.clone()));
         // The cast below keeps values apart.
         let unique_keys = self.projection(node, items.clone()).unique_keys;
         for (name, expr) in items.iter_mut().filter(|_| self.cluster.is_exact()) {

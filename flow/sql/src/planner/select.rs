@@ -15,7 +15,7 @@ use super::rewrite::{renumber, truth, unify};
 use super::standard::{column_name, with_named_groups};
 use super::subquery::{Subquery, correlation_columns};
 use crate::ast::{Body, Order, Query, Select, TableRef, Term, TermKind};
-use crate::{At, Result};
+use crate::{At, Result, fail};
 
 pub(super) const UNBOUNDED_SORT: &str =
     "in a stream, ORDER BY needs a LIMIT or must start with an ascending time attribute";
@@ -56,6 +56,16 @@ fn result_column(items: &[Named], term: &Term) -> Option<usize> {
     }
 }
 
+/// Whether such an item names several different results.
+fn is_ambiguous(items: &[Named], term: &Term) -> bool {
+    let mut named = items
+        .iter()
+        .filter(|it| matches!(&term.kind, TermKind::Name(name) if *name == it.0));
+    named
+        .next()
+        .is_some_and(|first| named.any(|it| it != first))
+}
+
 fn has_window(term: &Term) -> bool {
     matches!(&term.kind, TermKind::Call(call) if call.over.is_some())
         || term.args.iter().any(has_window)
@@ -68,7 +78,10 @@ impl Planner<'_> {
             width,
             order: keys,
             ..
-        } = self.subquery(query, None)?;
+        } = match query.tokens.as_ref().filter(|_| self.cluster.is_exact()) {
+            Some(tokens) => self.with_folded_aliases(query, tokens),
+            None => self.subquery(query, None),
+        }?;
         self.sorted = (!keys.is_empty()).then_some(Sorted { node, width, keys });
         Ok(self.truncate(node, width))
     }
@@ -106,22 +119,21 @@ impl Planner<'_> {
             _ => &[],
         };
         for term in query.order.iter().map(|it| &it.term).chain(distinct_on) {
-            let alias = match &query.body {
-                Body::Select(select) if self.cluster.is_exact() => {
-                    select.named_aliases.get(&term.position)
+            columns.push(match result_column(&items[..width], term) {
+                Some(column)
+                    if self.cluster.reading.is_folded && is_ambiguous(&items[..width], term) =>
+                {
+                    return fail(
+                        term.position,
+                        format!("column `{}` is ambiguous", items[column].0),
+                    );
                 }
-                _ => None,
-            };
-            let aliased = || items[..width].iter().position(|it| Some(&it.0) == alias);
-            columns.push(
-                match result_column(&items[..width], term).or_else(aliased) {
-                    Some(column) => column,
-                    None => {
-                        let expr = self.bind(&mut scope, term)?;
-                        self.place(scope.rows(query.position)?, &mut items, expr)
-                    }
-                },
-            );
+                Some(column) => column,
+                None => {
+                    let expr = self.bind(&mut scope, term)?;
+                    self.place(scope.rows(query.position)?, &mut items, expr)
+                }
+            });
         }
         self.with.truncate(views);
         let rows = scope.rows(query.position)?;
@@ -243,6 +255,7 @@ impl Planner<'_> {
                     order,
                     limit: None,
                     offset: 0,
+                    tokens: None,
                     position,
                 })?
             }
@@ -496,12 +509,16 @@ impl Planner<'_> {
         self.cluster.mixed_scales.names.append(&mut mixed);
         scope.may_multiply = false;
         let mut taken = std::collections::BTreeSet::new();
-        for (name, _) in &mut items {
+        for (name, _) in items.iter_mut().filter(|_| !self.cluster.reading.is_folded) {
             let mut candidates =
                 std::iter::once(name.clone()).chain((0..).map(|number| format!("{name}{number}")));
-            *name = candidates
+            let free = candidates
                 .find(|candidate| taken.insert(candidate.clone()))
                 .expect("the candidates never end");
+            if free != *name {
+                self.cluster.mixed_scales.rename(name, &free);
+                *name = free;
+            }
         }
         let aliases = items
             .iter()

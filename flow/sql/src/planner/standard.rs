@@ -279,6 +279,14 @@ impl Planner<'_> {
             } else if is_whole(expr) && is_stored {
                 let whole = SourceType::Numeric(Scale::Whole);
                 self.cluster.result_types.push((name.clone(), whole));
+            } else if is_stored
+                && self
+                    .cluster
+                    .mixed_scales
+                    .are_hidden_in(name, &expr.data_type)
+            {
+                let mixed = SourceType::Numeric(Scale::Mixed);
+                self.cluster.result_types.push((name.clone(), mixed));
             } else if expr.data_type == DataType::Null && is_stored && !self.is_unknown(expr) {
                 expr.data_type = DataType::String;
             }

@@ -9,7 +9,7 @@ use crate::{Result, fail, parse};
 /// How many views may be on top of each other.
 const DEPTH_MAX: usize = 16;
 /// A view that fails is tried again with its names in lower case, which doubles the work at each level.
-const FOLDED_DEPTH_MAX: usize = 6;
+pub(super) const FOLDED_DEPTH_MAX: usize = 6;
 
 impl Planner<'_> {
     /// Plans the view that was imported under a name, if that name means one.
@@ -62,7 +62,9 @@ impl Planner<'_> {
             .or_else(|error| match self.cluster.view_depth <= FOLDED_DEPTH_MAX {
                 true => self
                     .rows_of_declaration(name, parser.folded())
-                    .or(Err(error)),
+                    .ok()
+                    .filter(|_| self.may_fold_all(&parser))
+                    .ok_or(error),
                 false => Err(error),
             })
     }

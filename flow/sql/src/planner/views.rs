@@ -24,7 +24,7 @@ pub(super) struct View {
     /// [`Planner::redefinitions`] when `node` was planned.
     planned_at: usize,
     /// The mode of the statement for which it was planned.
-    planned_for: (Rules, [bool; 4]),
+    planned_for: (Rules, [bool; 5]),
 }
 
 impl Planner<'_> {

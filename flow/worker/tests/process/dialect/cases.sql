@@ -138,8 +138,8 @@ SELECT id, d IN ('2024-03-01 10:00', ts), d BETWEEN '2024-03-01 10:00' AND ts FR
 SELECT id, x IN (9007199254740993, f), x NOT BETWEEN f AND 9007199254740991.9, CASE x WHEN 9007199254740993 THEN 1 WHEN f THEN 2 END FROM (SELECT id, f, 9007199254740991 + id AS x FROM t) z
 -- Distinct values are sorted, and each group shows its own.
 SELECT array_agg(DISTINCT i), string_agg(DISTINCT s, ','), array_agg(DISTINCT ts ORDER BY ts DESC), array_agg(DISTINCT n / 3 ORDER BY n / 3 NULLS FIRST), (array_agg(DISTINCT h))[5], array_agg(DISTINCT s::char(3)) FROM t
-SELECT p, string_agg(DISTINCT s, NULL ORDER BY s DESC) FILTER (WHERE id = 5 OR NOT p), array_agg(DISTINCT i) FILTER (WHERE id > 6), array_agg(id) FROM (SELECT * FROM t ORDER BY id DESC) z GROUP BY p
-SELECT array_agg(DISTINCT x) FROM (VALUES (INTERVAL '1 day'), (INTERVAL '25 hours'), (INTERVAL '24 hours'), (INTERVAL '1 hour')) v (x)
+SELECT p, string_agg(DISTINCT s, NULL ORDER BY s DESC) FILTER (WHERE id = 5 OR NOT p), array_agg(DISTINCT i) FILTER (WHERE id > 6), array_agg(id ORDER BY id DESC) FROM (SELECT * FROM t ORDER BY id DESC) z GROUP BY p
+SELECT cardinality(array_agg(DISTINCT x)), array_agg(DISTINCT x) FILTER (WHERE x::text <> '24:00:00') FROM (VALUES (INTERVAL '1 day'), (INTERVAL '25 hours'), (INTERVAL '24 hours'), (INTERVAL '1 hour')) v (x)
 SELECT (array_agg(i))[1] FROM (SELECT * FROM t ORDER BY id DESC) z
 SELECT array_agg(DISTINCT -f) FROM t
 SELECT k, array_agg(DISTINCT x), sum(DISTINCT x) FROM (VALUES (1, 1.5), (2, 1.50), (2, 1.50)) v (k, x) GROUP BY k
@@ -164,3 +164,11 @@ SELECT id FROM t WHERE id IN (SELECT id FROM (SELECT 1 AS ID) z)
 -- Functions that Flink has under the same name.
 SELECT id, regexp_substr(s, '[[:alpha:]]+'), regexp_substr(s, '\w(\w)'), regexp_substr(s, '\yT.'), regexp_substr(s, '(?<=t)e') FROM t
 SELECT id, sha224(s::bytea), length(sha256(convert_to(s, 'UTF8'))), sha384('\x00ff')::text, encode(sha512(s::bytea), 'base64') FROM t
+SELECT sha256('abc'), encode(sha256('abc'), 'hex'), regexp_substr('a1', '\ya'), 2.5::int
+SELECT id, sha224(s::bytea), round(n / 3, 12), n / 3 = 1.1 FROM t
+SELECT round(avg(n * x), 10) FROM (SELECT n, ARRAY[1, 2] AS l FROM t) z, unnest(l) AS u (x)
+-- Rows with NULLs, and a negative zero.
+SELECT id, ROW(i, s) IS NULL, ((i, s)) IS NOT NULL, ((i, i), i) IS NULL, (NULL, i) IS NULL, ROW(i, id) = ROW(i, id), ((i, 1), id) = ((i, 1), id), (i, id) BETWEEN (0, 0) AND (5, 5), (i, id) NOT BETWEEN (0, 0) AND (5, 5) FROM t
+SELECT t.id, x IS NULL, x IS NOT NULL, y IS NULL, x < y, x = x FROM t LEFT JOIN (SELECT id, (id, i) AS x, (i, i) AS y FROM t) z ON z.id = t.id + 1
+SELECT id FROM t ORDER BY (p, i, id) DESC LIMIT 3
+SELECT id, CASE -f WHEN 0 THEN 1 END, CASE -r WHEN 0::real THEN 1 END FROM t

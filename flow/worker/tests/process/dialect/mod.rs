@@ -85,13 +85,18 @@ fn everyday_statements_agree_with_postgres_as_queries_and_as_views() {
 #[test]
 fn long_chains_are_planned_and_unknown_functions_get_advice() {
     let broker = Broker::start();
-    broker.produce("t", &[r#"{"x":30}"#, r#"{"x":5}"#]);
+    broker.produce("t", &[r#"{"x":30,"data":{"t":null,"T":2}}"#, r#"{"x":5}"#]);
     let workspace = Workspace::new("");
     let server = workspace.flow(&format!("serve -b {}", broker.address));
     let url = url(&server, "postgresql");
     for (sql, expected) in planning::long_statements().iter().zip(["10\n", "30\n"]) {
         assert_eq!(psql(&url, sql).succeeds(), expected);
     }
+    let pairs = Vec::from_iter((0..101).map(|it| format!("({it}, {it})"))).join(", ");
+    let sql = format!(
+        "SELECT (NULL::int, x) IN ({pairs}), t.data.T FROM t t WHERE data IS NOT NULL AND (x, x) IN ({pairs})"
+    );
+    assert_eq!(psql(&url, &sql).succeeds(), "|2\n");
     for (sql, cause) in planning::UNKNOWN_FUNCTIONS {
         psql(&url, sql).fails_with(cause);
     }
@@ -180,6 +185,62 @@ fn other_groups_and_other_blanks_than_those_of_postgres_are_refused() {
     let sql = r"SELECT regexp_match('x.tar.gz', '^(.*?)(\.tar|\.zip)(\.gz)?$'),
         regexp_replace('ab', '(a|ab)(b?)', 'x'), 'a '::varchar = 'a'::char(2)";
     assert_eq!(psql(&url, sql).succeeds(), "{x,.tar,.gz}|x|t\n");
+
+    let rows = "(VALUES (1, 9), (3, 10)) t (id, n)";
+    for (sql, refused, cause, advised, expected) in [
+        (
+            "count(*) FROM (SELECT id % 2 AS ID, 1 AS x, 2 AS @ FROM # GROUP BY ID) z",
+            "X",
+            "double quotes",
+            "\"X\"",
+            "2\n",
+        ),
+        (
+            "DISTINCT ON (id % 2) id FROM # ORDER BY id % 2, n::text::@",
+            "jsonb",
+            "to text",
+            "jsonb::text",
+            "3\n",
+        ),
+        (
+            "@ = b FROM (SELECT (1, 2) AS a, (1, NULL::int) AS b) z",
+            "greatest(a, b)",
+            "CASE",
+            "CASE WHEN a > b THEN a ELSE b END",
+            "t\n",
+        ),
+    ] {
+        let ask = |part| {
+            psql(
+                &url,
+                &format!("SELECT {}", sql.replace('#', rows).replace('@', part)),
+            )
+        };
+        ask(refused).fails_with(cause);
+        assert_eq!(ask(advised).succeeds(), expected);
+    }
+
+    // The advice gives the rows that PostgreSQL has for the refused form.
+    let tables =
+        "WITH a AS (SELECT 1 AS k, 2.0 AS j), b AS (SELECT 1.0 AS k, 2 AS j), c AS (SELECT 3 AS k)";
+    for (refused, advised, expected) in [
+        (
+            "k, j FROM a JOIN b USING (k, j)",
+            "b.k, a.j FROM a JOIN b ON a.k = b.k AND a.j = b.j",
+            "1.0|2.0\n",
+        ),
+        (
+            "k, j FROM a RIGHT JOIN (c JOIN c d USING (k)) USING (k)",
+            "c.k, j FROM a RIGHT JOIN (c JOIN c d USING (k)) ON a.k = c.k",
+            "3|\n",
+        ),
+    ] {
+        psql(&url, &format!("{tables} SELECT {refused}")).fails_with("rather than ON");
+        assert_eq!(
+            psql(&url, &format!("{tables} SELECT {advised}")).succeeds(),
+            expected
+        );
+    }
 }
 
 /// PostgreSQL 15 gives NULL, four rows, `1,2`, NULL and `{{1,2}}` for those that are refused.

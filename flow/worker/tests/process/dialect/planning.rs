@@ -53,6 +53,7 @@ impl Catalog for Cluster {
             "orders" => {
                 "id INT, who STRING, price DECIMAL(38, 20), quantity INT, fee DECIMAL(8, 2), weight DOUBLE, paid BOOLEAN, made TIMESTAMP_LTZ(6), sent TIMESTAMP_LTZ(6), due DATE, doc STRING, tags ARRAY<STRING>, level STRING"
             }
+            "trades" => "p INT, P STRING, q INT, data ROW<t INT, T STRING>",
             "people" => "name STRING, city STRING",
             _ => "x INT, made TIMESTAMP_LTZ(6), s STRING, a ARRAY<INT>, m MAP<STRING, INT>",
         };
@@ -133,6 +134,26 @@ fn views_take_long_chains_and_give_advice_on_unknown_functions() {
 }
 
 #[test]
+fn a_folded_name_keeps_its_spelling_and_means_no_other_column() {
+    for (query, expected) in [
+        ("SELECT sum(x) AS X FROM t", "X BIGINT"),
+        ("SELECT t.data.T FROM trades t", "T STRING"),
+        ("SELECT P AS p FROM trades", "p STRING"),
+        ("SELECT X FROM (SELECT x, s AS X FROM t) z", "X STRING"),
+    ] {
+        let plan = plan(query).unwrap();
+        let column = &plan.sinks[0].table.columns[0];
+        assert_eq!(format!("{} {}", column.name, column.data_type), expected);
+    }
+    assert!(
+        plan("SELECT P, Q FROM trades")
+            .unwrap_err()
+            .contains("there is `q`")
+    );
+    assert!(plan("SELECT P, q FROM trades").is_ok());
+}
+
+#[test]
 fn a_function_that_only_queries_have_is_listed_with_its_reason() {
     let lacking = Postgres.functions().iter().filter(|(name, kind)| {
         let shapes: &[&str] = match kind {
@@ -176,6 +197,7 @@ fn a_function_that_only_jobs_have_is_listed_with_its_reason() {
 /// `FLOW_SEEDS` is the number of mutations of each statement.
 #[test]
 fn a_damaged_statement_is_planned_or_refused() {
+    assert!(plan("SELECT DISTINCT ON (x) DISTINCT x FROM t").is_err());
     let mut rng = fastrand::Rng::with_seed(1);
     for query in include_str!("everyday/shop.sql")
         .lines()

@@ -253,8 +253,11 @@ fn tables_and_plain_views_have_the_values_of_postgresql_or_refuse() {
         UPDATE a SET s = 'long'::varchar(3), t = date_trunc('milliseconds', z + interval '0.0015 seconds')::time WHERE id = 2
         SELECT s, z, t, trim_scale(n)::text, round(n / 3, 2) || '' FROM a ORDER BY id
         SELECT n, n * 3, ARRAY[n], (SELECT sum(n) FROM a) FROM a UNION ALL SELECT 1, 2, NULL, 3 ORDER BY 1
-        CREATE MATERIALIZED VIEW total AS SELECT sum(n) AS n FROM a
-        SELECT n FROM total
+        CREATE MATERIALIZED VIEW total AS SELECT sum(n) AS n, coalesce(sum(k * 1.50) FILTER (WHERE k > 2), 0) AS fee FROM a
+        SELECT n, round(fee, 2)::text, trim_scale(fee)::text FROM total
+        CREATE TABLE c (n NUMERIC(30, 18), s TEXT PRIMARY KEY, f DOUBLE PRECISION)
+        INSERT INTO c VALUES (3.3 / 3, regexp_substr('a1', '\\ya'), 1e-10 / 4e12), (-1, 1.50::text, 3.3 / 3)
+        SELECT * FROM c ORDER BY n
         SELECT string_agg(s, ',' ORDER BY n) FROM a");
     for sql in script.lines() {
         assert_eq!(ours.sql(sql), theirs.sql(sql), "{sql}");
@@ -276,6 +279,15 @@ fn tables_and_plain_views_have_the_values_of_postgresql_or_refuse() {
         ),
         ("SELECT md5((id, k)::text) FROM a", "concat_ws"),
         ("SELECT n::text FROM a", "trim_scale"),
+        ("SELECT '$' || fee FROM total", "trim_scale"),
+        (
+            "CREATE TABLE texts AS SELECT fee::text FROM total",
+            "trim_scale",
+        ),
+        (
+            "SELECT (n + 1)::text FROM a GROUP BY ROLLUP (n + 1)",
+            "trim_scale",
+        ),
         (
             "SELECT concat(x) FROM (SELECT avg(n) AS x FROM a) q",
             "trim_scale",
@@ -293,6 +305,11 @@ fn tables_and_plain_views_have_the_values_of_postgresql_or_refuse() {
         cluster.psql(sql).fails_with(cause);
     }
     assert_eq!(ours.sql("SELECT count(*) FROM a"), "2");
+    let job =
+        "INSERT INTO c (n, s) SELECT avg(n), concat('job', NULL) FROM (VALUES (1), (2)) v (n)";
+    cluster.workspace.write("constants.sql", job);
+    cluster.flow("deploy constants.sql").succeeds();
+    cluster.becomes("SELECT s FROM c WHERE n = 1.5", "job\n");
     let declaration = ours.sql("SHOW CREATE TABLE a");
     cluster
         .shell(&format!("{declaration}; EXPLAIN SELECT s FROM a"))

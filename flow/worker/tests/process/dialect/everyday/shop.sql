@@ -28,9 +28,11 @@ SELECT name, codes[1] = 'a' AS a, 'bc' = ANY (codes) AS b, waits[1] < waits[2] A
 SELECT max(w), count(DISTINCT w) FROM (SELECT unnest(waits) AS w FROM people) x;
 SELECT max(l), (SELECT count(DISTINCT m) FROM (SELECT unnest(array_agg(mail)) AS m FROM people) y) AS n FROM (SELECT unnest(array_agg(level)) AS l FROM orders) x;
 SELECT who FROM orders GROUP BY who, who;
-SELECT id, (who, fee) IS NOT NULL AS a, NOT (who, fee) IS NULL AS b, (level, doc) IS NULL AS c, (fee / 10)::real IN (0.15, 0.3) AS d, lag(quantity, 1, 0.5) OVER (ORDER BY id) AS e FROM orders;
+SELECT id, (who, fee) IS NOT NULL AS a, NOT (who, fee) IS NULL AS b, (level, doc) IS NULL AS c, (fee / 10)::real IN (0.15, 0.3) AS d, lag(quantity, 1, 0.5) OVER (ORDER BY id) AS e, CASE (who, fee) WHEN (who, fee) THEN 1 END AS f FROM orders;
 SELECT count(*) FROM (SELECT price::real FROM orders UNION SELECT price FROM orders) x;
 SELECT -id AS ID FROM orders ORDER BY id LIMIT 2;
+SELECT id % 2 AS ID, count(*) FROM orders NATURAL JOIN (SELECT 'Bob' AS WHO) w GROUP BY ID;
+SELECT -id AS ID, x IS NULL AS a, x IS NOT NULL AS b FROM (SELECT id, (who, fee) AS x FROM orders) o ORDER BY -ID LIMIT 4;
 SELECT id / 2 AS a, w IN ('NaN', 1) AS b, w > ALL (SELECT id FROM orders) AS c FROM orders JOIN (SELECT fee AS id, weight + 'NaN' AS w FROM orders) x USING (id);
 SELECT DISTINCT ON (who) WHO, id, price FROM orders ORDER BY who, made DESC, id;
 SELECT DISTINCT upper(o.who) FROM orders o ORDER BY upper(o.who) OFFSET 1;
