@@ -4,7 +4,7 @@
 //! one. Only restores that would destroy the last copy of records are excluded: that of the
 //! metadata log's sole voter, and any while the cluster recovers from another disk fault.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_model::{BrokerId, LeaderEpoch, LogIndex, Term, TopicPartition};
@@ -17,6 +17,12 @@ use crate::world::{Event, World};
 /// backed up.
 const CUT_OFF_US_MAX: u64 = 3_000_000;
 
+/// The time from the end of the faults until the operator gives up a bypassed node.
+const GIVE_UP_AFTER_US: u64 = 20_000_000;
+
+/// How long a node stays stopped when it is given up.
+const GIVEN_UP_STOP_US: u64 = 1_000_000;
+
 /// A restored node that has not caught up yet.
 #[derive(Debug)]
 pub(crate) struct Restore {
@@ -27,12 +33,14 @@ pub(crate) struct Restore {
     /// The end offset and last entry of each of its partitions, from the first leader that was
     /// seen. The high watermark would leave out records whose acknowledgements are in flight.
     catch_up_targets: BTreeMap<TopicPartition, (u64, (Term, LogIndex))>,
+    /// The bypassed nodes that the operator has given up. Once has to be enough.
+    given_up: BTreeSet<BrokerId>,
 }
 
 impl World {
     /// Checks a node's warning. A false report of divergence makes operators recover a healthy cluster.
     pub(crate) fn check_divergence(&self, warning: &str) -> Result<(), Violation> {
-        if self.restores == 0 && warning.contains("has diverged") {
+        if self.restores == 0 && !self.may_have_lost_grant && warning.contains("has diverged") {
             let rule = "only a restored disk makes replicas diverge";
             return Err(Violation::new(rule, warning.to_owned()));
         }
@@ -102,6 +110,7 @@ impl World {
             node: id,
             terms,
             catch_up_targets: BTreeMap::new(),
+            given_up: BTreeSet::new(),
         });
     }
 
@@ -149,6 +158,36 @@ impl World {
             self.has_lost_metadata |= partition == METADATA_PARTITION;
             self.catalog.mark_lost(partition);
         }
+    }
+
+    /// Stops a node, gives it up and starts it again, if it has diverged because the restored node
+    /// voted without reaching it. Such a node cannot know whether its conflicting records were
+    /// committed, so it waits for an operator. No record is exempted from the checks.
+    pub(crate) fn give_up_if_bypassed(&mut self, id: BrokerId) {
+        let now = self.schedule.now();
+        let is_due = self.ending && now.0.saturating_sub(self.swarm.work_us) >= GIVE_UP_AFTER_US;
+        let restore = self.restore.as_mut().filter(|_| is_due);
+        let Some((restore, shard)) = restore.zip(self.nodes[Self::index(id)].shard()) else {
+            return;
+        };
+
+        let restored = &self.nodes[Self::index(restore.node)];
+        let is_bypassed = shard
+            .diverged()
+            .filter_map(|group| shard.partition_of(group))
+            .filter(|partition| !self.catalog.lost.contains(partition))
+            .filter_map(|partition| restored.trusted_after(partition))
+            .any(|reached| id != restored.id && !reached.contains(&id));
+        if !is_bypassed || !restore.given_up.insert(id) {
+            return;
+        }
+
+        self.stop(id, Crash::Kill);
+        self.trace.note(now, || format!("{id} is given up"));
+        for survivor in Vec::from_iter(self.nodes.iter().map(|node| node.id)) {
+            self.give_up(survivor, id);
+        }
+        self.schedule.after(GIVEN_UP_STOP_US, Event::Start(id));
     }
 
     pub(crate) fn continue_restore(&mut self, id: BrokerId) {

@@ -163,6 +163,8 @@ pub(crate) struct World {
     pub(crate) events: u64,
     pub(crate) crashes: u64,
     pub(crate) restores: u64,
+    /// Whether a drill has given up metadata after one of two replicas had led alone.
+    pub(crate) may_have_lost_grant: bool,
     pub(crate) restore: Option<Restore>,
     /// A disk was lost, and the metadata quorum has not been seen complete since.
     pub(crate) is_quorum_incomplete: bool,
@@ -215,6 +217,7 @@ impl World {
             events: 0,
             crashes: 0,
             restores: 0,
+            may_have_lost_grant: false,
             restore: None,
             is_quorum_incomplete: false,
             flips: 0,
@@ -416,6 +419,7 @@ impl World {
                     self.resume_partitions();
                     self.check_bucket(node)?;
                     self.check_isr(node)?;
+                    self.give_up_if_bypassed(node);
                 }
                 self.complete_reassignments(node)
             }

@@ -566,6 +566,20 @@ fn a_loss_without_a_witness_is_recognized_after_a_restart() {
     });
 }
 
+/// A bypassed node kept a metadata record that was never committed, and no operator gave it up.
+#[test]
+fn bypassed_node_with_an_uncommitted_record_rejoins_once_it_is_given_up() {
+    let events = [
+        "# shows a rollback",
+        "has diverged",
+        "# is given up",
+        "# restarts itself",
+    ];
+    production(3)
+        .saving_messages()
+        .reach(&[710_001_217], &events);
+}
+
 /// The leader of an idle partition went from three voters to two, of which one had just lost its
 /// disk.
 #[test]
