@@ -164,9 +164,9 @@ impl<D: Disk> Shard<D> {
             && !std::mem::replace(&mut replica.has_diverged, true)
         {
             self.effects.push(Effect::Warning(format!(
-                "{} has diverged from its leader, because a node was restored from a backup: committed \
-                 records exist only on this node. Do not wipe its directory: `thalweg cluster health` \
-                 says how to keep them",
+                "{} has diverged from its leader, because a node was restored from a backup or \
+                 given up: committed records exist only on this node. Do not wipe its directory: \
+                 `thalweg cluster health` says how to keep them",
                 replica.dir
             )));
         }

@@ -552,6 +552,8 @@ impl Guard {
                     && !self.awaited(&survey, now.tick).is_empty());
             // The terms must not be raised among replicas that an unclean election has discarded.
             let raises_term = self.may_have_lost_terms(&survey) || self.starts_cold(&survey);
+            let awaits_proof =
+                awaits_proof || !raises_term && self.may_yet_raise_term(&survey, now.tick);
             if !awaits_proof && (is_metadata || image.is_some() || !raises_term) {
                 self.release_one(shard, group, &survey, may_trust, now);
             }
@@ -630,6 +632,15 @@ impl Guard {
     fn may_have_lost_terms(&self, survey: &Survey<'_>) -> bool {
         let may_be_restored = self.history.may_be_restored() || self.is_rolled_back(survey);
         may_be_restored && survey.own.votes() && !survey.has_leader()
+    }
+
+    /// Whether a status that is about to arrive could make the replica continue in the clock's term.
+    /// Two restored replicas of three may have won a term that no response shows.
+    fn may_yet_raise_term(&self, survey: &Survey<'_>, now: Tick) -> bool {
+        self.follows_clock
+            && survey.partition != METADATA_PARTITION
+            && !survey.has_leader()
+            && self.awaits_responders(now)
     }
 
     /// Whether the replica was rolled back, before this start or before one that could not open it.
@@ -722,6 +733,7 @@ impl Guard {
         // The learners of a sole controller would not notice other entries in a term that they
         // know.
         let keeps_term = is_surveyed || is_alone && self.stored_metadata != Some(group);
+        let keeps_term = keeps_term && !(shard.is_held(group) && survey.lacks_partners_term());
         let mut term = if keeps_term || self.skipped_terms == 0 {
             survey.term()
         } else {

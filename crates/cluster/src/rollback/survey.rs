@@ -147,6 +147,13 @@ impl<'a> Survey<'a> {
         self.own.voters == [self.own.replica]
     }
 
+    /// Whether the replica here is one of two voters, and the other one has reported no term, for
+    /// example because it is damaged. That one may have led alone, by a grant that a restore of the
+    /// metadata has lost.
+    pub(super) fn lacks_partners_term(&self) -> bool {
+        self.partition != METADATA_PARTITION && self.own.voters.len() == 2 && self.ends.is_empty()
+    }
+
     /// The largest number of voters that a replica knows of.
     pub(super) fn voters_max(&self) -> usize {
         let others = self.ends.iter().map(|(_, end)| end.voters.len());
