@@ -124,7 +124,15 @@ impl World {
     pub(crate) fn salvage(&mut self, id: BrokerId, job: SalvageJob<SimDisk>) {
         let (partition, mut live) = (job.partition(), Vec::from_iter(self.view_of(id).live));
         live.retain(|&node| node != id);
+        let number_at = |node| {
+            let image = self.nodes[Self::index(node)].image()?;
+            Some(image.partition(partition)?.reassignment_number())
+        };
         let salvaged = job.perform_with(&live, &|node, wanted| {
+            // A broker refuses too, because it lends a replica only after that was discarded.
+            if number_at(node).is_some_and(|number| Some(number) < number_at(id)) {
+                return Err(std::io::Error::other("its metadata is behind"));
+            }
             let lender = self.nodes[Self::index(node)].lender(partition);
             lender.map_or_else(|| Ok(Vec::new()), |lender| lender.lend(wanted))
         });

@@ -24,6 +24,12 @@ pub(super) struct Ledger {
     copies: BTreeMap<BrokerId, Numbers>,
     /// The records that each restored node has lacked since its restore.
     forgotten: BTreeMap<BrokerId, BTreeSet<Record>>,
+    /// The records that each node has lacked since a power loss took them from its write cache.
+    unsynced: BTreeMap<BrokerId, BTreeSet<Record>>,
+    /// The nodes with folders that have vanished, and have not returned.
+    pub(super) hidden: BTreeSet<BrokerId>,
+    /// The records of topics that a sole voter has acknowledged.
+    written_alone: BTreeSet<Record>,
 }
 
 fn has(numbers: &Numbers, (partition, number): &Record) -> bool {
@@ -45,15 +51,59 @@ impl Ledger {
         unprotected.any(|&(partition, _)| partition == METADATA_PARTITION)
     }
 
+    /// The records of a sole voter whose grant may be lost with the metadata of that time. The grant
+    /// precedes the metadata's record of the same number, so it is safe while that is protected.
+    pub(super) fn without_grant(&self) -> Vec<Record> {
+        let may_be_lost = |&(_, number): &Record| {
+            self.may_lose_metadata() && !self.protected.contains(&(METADATA_PARTITION, number))
+        };
+        self.written_alone
+            .iter()
+            .copied()
+            .filter(may_be_lost)
+            .collect()
+    }
+
+    /// Applies the conditions to records whose remaining copies are out of reach.
+    fn check_reach(&mut self, nodes: &[SimNode], logs: &BTreeMap<BrokerId, Numbers>) {
+        let holders = |record: Record| {
+            let copies = &self.copies;
+            let holds = move |id| copies.get(&id).is_some_and(|it| has(it, &record));
+            nodes.iter().filter(move |node| holds(node.id))
+        };
+        // The second condition: a controller without the grant lets the partner take over.
+        for record in self.without_grant() {
+            if holders(record).all(|node| node.replica_end(record.0).is_none()) {
+                self.protected.remove(&record);
+            }
+        }
+        // The first condition: each replica with the record has lost its cache or its files.
+        for &record in self.unsynced.values().flatten() {
+            let is_damaged = |node: &SimNode| {
+                self.hidden.contains(&node.id)
+                    && logs.get(&node.id).is_some_and(|it| !has(it, &record))
+            };
+            if holders(record).all(is_damaged) {
+                self.protected.remove(&record);
+            }
+        }
+    }
+
     /// Notes what a crash has left on a node's disk.
-    pub(super) fn on_stopped(&mut self, node: &mut SimNode) {
+    pub(super) fn on_stopped(&mut self, node: &mut SimNode, has_lost_cache: bool) {
         let copies = self.copies.entry(node.id).or_default();
+        let before = Vec::from_iter(self.protected.iter().filter(|it| has(copies, it)));
         copies.extend(node.numbers());
+        if has_lost_cache {
+            let lost = before.into_iter().filter(|it| !has(copies, it));
+            self.unsynced.entry(node.id).or_default().extend(lost);
+        }
         self.rely_on(|_, _| true);
     }
 
     pub(super) fn on_wiped(&mut self, node: BrokerId) {
         self.copies.remove(&node);
+        self.hidden.remove(&node);
         self.forgotten.remove(&node);
         self.rely_on(|_, _| true);
     }
@@ -70,6 +120,9 @@ impl Ledger {
         let copies = self.copies.entry(node.id).or_default();
         for (&partition, numbers) in numbers {
             copies.entry(partition).or_default().extend(numbers);
+        }
+        if let Some(unsynced) = self.unsynced.get_mut(&node.id) {
+            unsynced.retain(|record| !has(numbers, record));
         }
         let Some(forgotten) = self.forgotten.get_mut(&node.id) else {
             return;
@@ -92,6 +145,8 @@ impl Drill {
             logs.insert(node.id, numbers);
         }
 
+        self.ledger.check_reach(&self.world.nodes, &logs);
+
         let serving = self.serving();
         for &partition in &self.partitions {
             let Some(leader) = self.world.leader_among(&serving, partition) else {
@@ -103,9 +158,13 @@ impl Drill {
                 let detail = format!("{leader} leads {partition} without record {number}");
                 return Err(Violation::new(rule, detail));
             }
+            let end = self.world.node(leader).replica_end(partition);
+            let is_alone =
+                partition != METADATA_PARTITION && end.is_some_and(|it| it.voters.len() == 1);
             for number in self.world.node(leader).readable_numbers(partition) {
                 if self.ledger.acknowledged.insert((partition, number)) {
                     self.ledger.protected.insert((partition, number));
+                    (self.ledger.written_alone).extend(is_alone.then_some((partition, number)));
                 }
             }
         }

@@ -54,6 +54,7 @@ impl Drill {
     pub(super) fn pass(&mut self, millis: u64) -> Result<(), Violation> {
         if self.ledger.may_lose_metadata() {
             self.forget_granted_epochs();
+            self.world.may_have_lost_grant |= !self.ledger.without_grant().is_empty();
         }
         let world = &mut self.world;
         world.run_until(world.schedule.now().after_ms(millis).0)?;
@@ -158,9 +159,12 @@ impl Drill {
         } else {
             Crash::PowerLoss
         };
+        let has_lost_cache = !is_clean
+            && matches!(crash, Crash::PowerLoss)
+            && self.world.swarm.cache_limits.is_some();
         self.world.stop(id, crash);
         self.stopped.insert(id);
-        self.ledger.on_stopped(self.world.node(id));
+        self.ledger.on_stopped(self.world.node(id), has_lost_cache);
         Ok(())
     }
 
@@ -191,6 +195,7 @@ impl Drill {
     pub(super) fn hide_folders(&mut self, id: BrokerId, prefix: &str) {
         self.note(format_args!("the folders {prefix}* of {id} vanish"));
         self.hiding.insert(id);
+        self.ledger.hidden.insert(id);
         let moved = self.world.node(id).hide_folders(prefix);
         moved.expect("a drill's disks do not fail");
     }
@@ -201,6 +206,7 @@ impl Drill {
         self.stop(id, is_clean)?;
         self.note(format_args!("the folders of {id} return"));
         self.hiding.remove(&id);
+        self.ledger.hidden.remove(&id);
         let moved = self.world.node(id).return_folders();
         moved.expect("a drill's disks do not fail");
         self.start(&[id].into())

@@ -80,3 +80,55 @@ fn a_leader_steps_down_when_its_live_followers_have_lost_their_replicas() {
     assert_eq!(outcome.violation, None);
     assert!(outcome.trace.text().contains("follows Elect"));
 }
+
+/// Runs a drill, which must pass and have these events in this order.
+fn assert_passes_with(seed: u64, events: &[&str]) {
+    let outcome = run_drill(seed, true).outcome;
+    let mut rest = outcome.trace.text();
+    let steps = rest
+        .lines()
+        .filter(|it| !it.contains("<-") && !it.contains(" job "));
+    assert_eq!(outcome.violation, None, "{:#?}", Vec::from_iter(steps));
+    for event in events {
+        rest = rest.split_once(event).expect(event).1;
+    }
+}
+
+#[test]
+fn one_of_two_replicas_repeats_no_epoch_of_a_damaged_partner_whose_grant_is_lost() {
+    let [first, second] = ["3 notes: 1 replicas take", "2 notes: 1 replicas take"];
+    assert_passes_with(710_000_830, &[first, "1 is restored", second]);
+}
+
+#[test]
+fn a_sole_voter_whose_grant_is_lost_keeps_its_records_for_the_operator() {
+    for (seed, cause) in [
+        (710_001_156, "1 is restored"),
+        (710_000_113, "3 is given up"),
+    ] {
+        let takeover = "replicas take over";
+        let kept = ["3 notes: t2-0 has diverged", "t2-0 is quarantined"];
+        assert_passes_with(seed, &[takeover, cause, takeover, kept[0], kept[1]]);
+    }
+}
+
+#[test]
+fn a_replica_that_has_lost_its_cache_continues_without_a_damaged_partner() {
+    assert_passes_with(710_001_108, &["t* of 3 vanish", "2 notes: 1 replicas take"]);
+}
+
+#[test]
+fn a_salvage_waits_for_lenders_that_have_not_read_its_election() {
+    let events = ["its metadata is behind", "t5-0, except for 0 that are lost"];
+    assert_passes_with(710_001_948, &events);
+}
+
+#[test]
+fn two_restored_replicas_repeat_no_epoch_if_the_proof_follows_the_survey() {
+    let events = [
+        "1 is restored",
+        "3 is restored",
+        "3 notes: 2 shows a rollback",
+    ];
+    assert_passes_with(710_002_100, &events);
+}
