@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn new_epoch_or_expiry_unblocks_producer() {
-        let topic = TopicRef::Id(thalweg_model::Uuid::from_bytes([1; 16]));
+        let topic = TopicRef::Id(Uuid::from_bytes([1; 16]));
         let mut refusals = Refusals::default();
         refusals.record(batch(0, 10), &topic, 0, second(1));
         assert_eq!(
