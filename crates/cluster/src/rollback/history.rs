@@ -211,6 +211,10 @@ pub(super) struct History {
     /// kept apart, so that other replicas do not wait for its nodes after a later power loss.
     #[prost(message, optional, tag = "26")]
     lost_cache_of_damaged: Option<StoredScope>,
+    /// The volume was mounted anew, no witness had kept running, and not all replicas have caught up
+    /// since. All volumes may have been reverted. Release 0.5.0 leaves it out.
+    #[prost(bool, tag = "27")]
+    pub(super) is_cold_start: bool,
 }
 
 /// A history as it was found at a start.
@@ -519,7 +523,7 @@ impl History {
         self.awaited.clear();
         self.strictly_awaited.clear();
         (self.is_rolled_back, self.is_copy, self.lacks_start) = (false, false, false);
-        self.is_unwitnessed = false;
+        (self.is_unwitnessed, self.is_cold_start) = (false, false);
         self.pending_witnesses.clear();
         self.copy_doubts = None;
 
@@ -571,6 +575,8 @@ impl History {
     pub(super) fn differs_beyond_blocks(&self, other: &Self) -> bool {
         let without_blocks = |history: &Self| {
             let mut history = history.clone();
+            // The end of a cold start needs no save of its own: forgetting it only skips terms.
+            history.is_cold_start = false;
             for sighting in history.sightings.values_mut() {
                 sighting.position.block = 0;
             }

@@ -195,8 +195,9 @@ pub struct Guard {
     bypassed_by: BTreeMap<BrokerId, Tick>,
     /// See [`Self::follow_clock`].
     follows_clock: bool,
-    /// The volume was mounted anew, and no witness has kept running. All may have been reverted.
-    is_cold_start: bool,
+    /// An earlier start was cold, and ended before its replicas had caught up. A witness that has
+    /// kept running may have seen no more than that start.
+    follows_cold_start: bool,
     /// The time of the last [`Self::act`].
     latest: Now,
     cache_permits: CachePermits,
@@ -223,6 +224,8 @@ impl Guard {
         // Nothing syncs the cached entries of a replica that is not open.
         let may_be_lost = may_be_reverted || shard.is_cache_unreadable();
         history.check_cache(|group| may_be_lost || shard.partition_of(group).is_none());
+        let follows_cold_start = history.is_cold_start;
+        history.is_cold_start |= stored.is_some_and(|item| !item.has_stayed_mounted);
         Self {
             node,
             started: now,
@@ -252,7 +255,7 @@ impl Guard {
             responders: BTreeMap::new(),
             bypassed_by: BTreeMap::new(),
             follows_clock: false,
-            is_cold_start: stored.is_some_and(|item| !item.has_stayed_mounted),
+            follows_cold_start,
             latest: Now {
                 tick: now,
                 wall: Timestamp(0),
@@ -324,7 +327,7 @@ impl Guard {
         }
         if let Some(sighting) = status.sighting.as_ref().filter(|_| is_first) {
             *self.have_witnesses_crashed.get_or_insert(true) &= sighting.has_crashed();
-            self.is_cold_start &= !sighting.is_firsthand();
+            self.history.is_cold_start &= self.follows_cold_start || !sighting.is_firsthand();
         }
 
         if status.is_copy {
@@ -552,8 +555,6 @@ impl Guard {
                     && !self.awaited(&survey, now.tick).is_empty());
             // The terms must not be raised among replicas that an unclean election has discarded.
             let raises_term = self.may_have_lost_terms(&survey) || self.starts_cold(&survey);
-            let awaits_proof =
-                awaits_proof || !raises_term && self.may_yet_raise_term(&survey, now.tick);
             if !awaits_proof && (is_metadata || image.is_some() || !raises_term) {
                 self.release_one(shard, group, &survey, may_trust, now);
             }
@@ -634,15 +635,6 @@ impl Guard {
         may_be_restored && survey.own.votes() && !survey.has_leader()
     }
 
-    /// Whether a status that is about to arrive could make the replica continue in the clock's term.
-    /// Two restored replicas of three may have won a term that no response shows.
-    fn may_yet_raise_term(&self, survey: &Survey<'_>, now: Tick) -> bool {
-        self.follows_clock
-            && survey.partition != METADATA_PARTITION
-            && !survey.has_leader()
-            && self.awaits_responders(now)
-    }
-
     /// Whether the replica was rolled back, before this start or before one that could not open it.
     fn is_rolled_back(&self, survey: &Survey<'_>) -> bool {
         self.history.is_rolled_back() || self.history.was_restored_while_damaged(survey.group)
@@ -651,7 +643,7 @@ impl Guard {
     /// Whether clients may have seen later epochs of the partition although nothing shows a rollback.
     fn starts_cold(&self, survey: &Survey<'_>) -> bool {
         self.follows_clock
-            && self.is_cold_start
+            && self.history.is_cold_start
             && survey.partition != METADATA_PARTITION
             && survey.own.votes()
             && !survey.has_leader()

@@ -151,7 +151,10 @@ impl<'a> Survey<'a> {
     /// example because it is damaged. That one may have led alone, by a grant that a restore of the
     /// metadata has lost.
     pub(super) fn lacks_partners_term(&self) -> bool {
-        self.partition != METADATA_PARTITION && self.own.voters.len() == 2 && self.ends.is_empty()
+        let (voters, mut ends) = (&self.own.voters, self.ends.iter());
+        self.partition != METADATA_PARTITION
+            && voters.len() == 2
+            && !ends.any(|(_, end)| voters.contains(&end.replica))
     }
 
     /// The largest number of voters that a replica knows of.

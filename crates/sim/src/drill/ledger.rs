@@ -26,6 +26,8 @@ pub(super) struct Ledger {
     forgotten: BTreeMap<BrokerId, BTreeSet<Record>>,
     /// The records that each node has lacked since a power loss took them from its write cache.
     unsynced: BTreeMap<BrokerId, BTreeSet<Record>>,
+    /// The nodes that were ever given up. They discard their diverged logs when they return.
+    pub(super) given_up: BTreeSet<BrokerId>,
     /// The nodes with folders that have vanished, and have not returned.
     pub(super) hidden: BTreeSet<BrokerId>,
     /// The records of topics that a sole voter has acknowledged.
@@ -89,15 +91,15 @@ impl Ledger {
         }
     }
 
-    /// Notes what a crash has left on a node's disk.
-    pub(super) fn on_stopped(&mut self, node: &mut SimNode, has_lost_cache: bool) {
-        let copies = self.copies.entry(node.id).or_default();
-        let before = Vec::from_iter(self.protected.iter().filter(|it| has(copies, it)));
-        copies.extend(node.numbers());
-        if has_lost_cache {
-            let lost = before.into_iter().filter(|it| !has(copies, it));
-            self.unsynced.entry(node.id).or_default().extend(lost);
-        }
+    /// Notes what a crash has left on a node's disk. `cached` is the number of the last write, if
+    /// the node has lost its write cache.
+    pub(super) fn on_stopped(&mut self, node: &mut SimNode, cached: Option<u64>) {
+        let numbers = node.numbers();
+        let topics = numbers.keys().filter(|&&id| id != METADATA_PARTITION);
+        let records = topics.filter_map(|&id| Some((id, cached?)));
+        let lost = records.filter(|record| !has(&numbers, record));
+        self.unsynced.entry(node.id).or_default().extend(lost);
+        self.copies.entry(node.id).or_default().extend(numbers);
         self.rely_on(|_, _| true);
     }
 
@@ -118,6 +120,9 @@ impl Ledger {
     /// that it has forgotten meet the second condition.
     fn observe(&mut self, node: &SimNode, numbers: &Numbers) {
         let copies = self.copies.entry(node.id).or_default();
+        if self.given_up.contains(&node.id) {
+            copies.retain(|partition, _| !numbers.contains_key(partition));
+        }
         for (&partition, numbers) in numbers {
             copies.entry(partition).or_default().extend(numbers);
         }

@@ -5,6 +5,7 @@
 //! Every leader gets a numbered record after each step, and the `ledger` checks what is lost.
 
 mod disaster;
+mod epochs;
 mod ledger;
 mod operator;
 mod scripts;
@@ -18,6 +19,7 @@ use thalweg_metadata::record::Role;
 use thalweg_model::{BrokerId, TopicPartition};
 use thalweg_replica::CacheLimits;
 
+pub use self::epochs::{lose_sole_voter_and_grant, restart_reverted_nodes};
 use self::ledger::Ledger;
 pub use self::scripts::{
     Histories, Trimmed, recover_beside_follower_of_restored, recover_restored_and_intact,

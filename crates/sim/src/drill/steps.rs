@@ -162,10 +162,15 @@ impl Drill {
         let has_lost_cache = !is_clean
             && matches!(crash, Crash::PowerLoss)
             && self.world.swarm.cache_limits.is_some();
+        self.crash(id, crash, has_lost_cache.then_some(self.last_number));
+        Ok(())
+    }
+
+    /// `cached` is the number of a record that the node's write cache may lose.
+    pub(super) fn crash(&mut self, id: BrokerId, crash: Crash, cached: Option<u64>) {
         self.world.stop(id, crash);
         self.stopped.insert(id);
-        self.ledger.on_stopped(self.world.node(id), has_lost_cache);
-        Ok(())
+        self.ledger.on_stopped(self.world.node(id), cached);
     }
 
     pub(super) fn back_up(&mut self, id: BrokerId) {

@@ -1,8 +1,8 @@
 //! Scripted drills, and a sample of the seeds that `cargo xtask sim --drills` runs.
 
 use thalweg_sim::{
-    Histories, Trimmed, recover_beside_follower_of_restored, recover_restored_and_intact,
-    restore_beside_damaged_partner, run_drill,
+    Histories, Trimmed, lose_sole_voter_and_grant, recover_beside_follower_of_restored,
+    recover_restored_and_intact, restart_reverted_nodes, restore_beside_damaged_partner, run_drill,
 };
 
 use crate::situation::search;
@@ -95,9 +95,8 @@ fn assert_passes_with(seed: u64, events: &[&str]) {
 }
 
 #[test]
-fn one_of_two_replicas_repeats_no_epoch_of_a_damaged_partner_whose_grant_is_lost() {
-    let [first, second] = ["3 notes: 1 replicas take", "2 notes: 1 replicas take"];
-    assert_passes_with(710_000_830, &[first, "1 is restored", second]);
+fn one_of_two_replicas_repeats_no_epoch_of_a_partner_whose_grant_is_lost() {
+    assert_eq!(lose_sole_voter_and_grant(1).outcome.violation, None);
 }
 
 #[test]
@@ -118,17 +117,6 @@ fn a_replica_that_has_lost_its_cache_continues_without_a_damaged_partner() {
 }
 
 #[test]
-fn a_salvage_waits_for_lenders_that_have_not_read_its_election() {
-    let events = ["its metadata is behind", "t5-0, except for 0 that are lost"];
-    assert_passes_with(710_001_948, &events);
-}
-
-#[test]
-fn two_restored_replicas_repeat_no_epoch_if_the_proof_follows_the_survey() {
-    let events = [
-        "1 is restored",
-        "3 is restored",
-        "3 notes: 2 shows a rollback",
-    ];
-    assert_passes_with(710_002_100, &events);
+fn reverted_replicas_repeat_no_epoch_if_they_restart_before_they_vote() {
+    assert_eq!(restart_reverted_nodes(1).outcome.violation, None);
 }

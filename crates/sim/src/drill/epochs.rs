@@ -1,0 +1,86 @@
+//! Drills with fixed steps, in which no disk remembers a partition's last leader epoch.
+
+use thalweg_metadata::record::Role;
+use thalweg_model::{BrokerId, LeaderEpoch};
+
+use super::{Drill, DrillOutcome};
+use crate::node::Crash;
+use crate::violation::Violation;
+
+const NODES: [BrokerId; 3] = [BrokerId(1), BrokerId(2), BrokerId(3)];
+
+/// Two of three volumes are reverted, and each of their nodes is restarted before it can vote.
+#[must_use]
+pub fn restart_reverted_nodes(seed: u64) -> DrillOutcome {
+    let [absent, second, third] = NODES;
+    Drill::run(seed, vec![Role::Combined; 3], true, |drill| {
+        drill.kill(absent);
+        drill.pass(4_000)?;
+        drill.back_up(second);
+        drill.back_up(third);
+        drill.kill(second);
+        drill.pass(3_000)?;
+        drill.start(&[second].into())?;
+        let forgotten = drill.await_epoch()?;
+
+        drill.kill(second);
+        drill.kill(third);
+        for id in [second, third] {
+            drill.restore(id, false);
+            drill.start(&[id].into())?;
+            drill.kill(id);
+        }
+        drill.continue_after(forgotten)
+    })
+}
+
+/// One of two replicas leads alone. It then loses its disk, and the controller loses its grant.
+#[must_use]
+pub fn lose_sole_voter_and_grant(seed: u64) -> DrillOutcome {
+    let [controller, absent, sole_voter] = NODES;
+    let roles = vec![Role::Controller, Role::Broker, Role::Broker];
+    Drill::run(seed, roles, true, |drill| {
+        drill.back_up(controller);
+        drill.kill(absent);
+        drill.pass(3_000)?;
+        let forgotten = drill.await_epoch()?;
+
+        drill.kill(sole_voter);
+        drill.kill(controller);
+        drill.wipe(sole_voter);
+        drill.restore(controller, false);
+        drill.start(&[controller, sole_voter].into())?;
+        drill.pass(3_000)?;
+        drill.continue_after(forgotten)
+    })
+}
+
+impl Drill {
+    /// Ends a node's process, so that its volume stays mounted.
+    fn kill(&mut self, id: BrokerId) {
+        self.crash(id, Crash::Kill, None);
+    }
+
+    /// Waits for a leader of the topic with the most replicas, and returns its epoch.
+    fn await_epoch(&mut self) -> Result<Option<LeaderEpoch>, Violation> {
+        let widest = self.partitions[self.partitions.len() - 1];
+        self.await_state("the topic gets a leader", |it| {
+            !it.leaderless().contains(&widest)
+        })?;
+        let nodes = self.world.nodes.iter();
+        Ok(nodes
+            .filter_map(|it| Some(it.epoch_and_isr_size(widest)?.0))
+            .max())
+    }
+
+    /// Starts all nodes, which must continue in a later epoch.
+    fn continue_after(&mut self, forgotten: Option<LeaderEpoch>) -> Result<(), Violation> {
+        self.start(&self.all())?;
+        let epoch = self.await_epoch()?;
+        if epoch <= forgotten {
+            let detail = format!("{epoch:?} follows {forgotten:?}");
+            return Err(Violation::new("leader epochs rise", detail));
+        }
+        self.repair()
+    }
+}
