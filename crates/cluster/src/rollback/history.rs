@@ -523,7 +523,8 @@ impl History {
         self.awaited.clear();
         self.strictly_awaited.clear();
         (self.is_rolled_back, self.is_copy, self.lacks_start) = (false, false, false);
-        (self.is_unwitnessed, self.is_cold_start) = (false, false);
+        self.is_unwitnessed = false;
+        self.is_cold_start &= !damaged.is_empty();
         self.pending_witnesses.clear();
         self.copy_doubts = None;
 

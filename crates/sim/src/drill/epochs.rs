@@ -3,15 +3,16 @@
 use thalweg_metadata::record::Role;
 use thalweg_model::{BrokerId, LeaderEpoch};
 
-use super::{Drill, DrillOutcome};
+use super::{Drill, DrillOutcome, TOPIC_PREFIX};
 use crate::node::Crash;
 use crate::violation::Violation;
 
 const NODES: [BrokerId; 3] = [BrokerId(1), BrokerId(2), BrokerId(3)];
 
-/// Two of three volumes are reverted, and each of their nodes is restarted before it can vote.
+/// Two of three volumes are reverted, and each of their nodes is restarted before it can vote. That
+/// is because it runs alone, or with `lacks_folders` because its replicas are damaged.
 #[must_use]
-pub fn restart_reverted_nodes(seed: u64) -> DrillOutcome {
+pub fn restart_reverted_nodes(seed: u64, lacks_folders: bool) -> DrillOutcome {
     let [absent, second, third] = NODES;
     Drill::run(seed, vec![Role::Combined; 3], true, |drill| {
         drill.kill(absent);
@@ -27,8 +28,20 @@ pub fn restart_reverted_nodes(seed: u64) -> DrillOutcome {
         drill.kill(third);
         for id in [second, third] {
             drill.restore(id, false);
-            drill.start(&[id].into())?;
-            drill.kill(id);
+            if lacks_folders {
+                drill.hide_folders(id, TOPIC_PREFIX);
+            } else {
+                drill.start(&[id].into())?;
+                drill.kill(id);
+            }
+        }
+        if lacks_folders {
+            drill.start(&drill.all())?;
+            drill.pass(5_000)?;
+            for id in [second, third] {
+                drill.kill(id);
+                drill.return_folders(id)?;
+            }
         }
         drill.continue_after(forgotten)
     })

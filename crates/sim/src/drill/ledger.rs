@@ -96,7 +96,12 @@ impl Ledger {
     pub(super) fn on_stopped(&mut self, node: &mut SimNode, cached: Option<u64>) {
         let numbers = node.numbers();
         let topics = numbers.keys().filter(|&&id| id != METADATA_PARTITION);
-        let records = topics.filter_map(|&id| Some((id, cached?)));
+        let last = topics.filter_map(|&id| Some((id, cached?)));
+        // The cache also keeps earlier records of a damaged replica.
+        let before = self.copies.get(&node.id).filter(|_| cached.is_some());
+        let had =
+            |it: &Record| it.0 != METADATA_PARTITION && before.is_some_and(|all| has(all, it));
+        let records = last.chain(self.protected.iter().copied().filter(had));
         let lost = records.filter(|record| !has(&numbers, record));
         self.unsynced.entry(node.id).or_default().extend(lost);
         self.copies.entry(node.id).or_default().extend(numbers);

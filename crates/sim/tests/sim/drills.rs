@@ -118,5 +118,8 @@ fn a_replica_that_has_lost_its_cache_continues_without_a_damaged_partner() {
 
 #[test]
 fn reverted_replicas_repeat_no_epoch_if_they_restart_before_they_vote() {
-    assert_eq!(restart_reverted_nodes(1).outcome.violation, None);
+    for lacks_folders in [false, true] {
+        let outcome = restart_reverted_nodes(1, lacks_folders).outcome;
+        assert_eq!(outcome.violation, None, "{lacks_folders}");
+    }
 }
