@@ -170,9 +170,14 @@ fn unread_responses_use_little_memory_and_close_the_connection() {
     let received = u64::try_from(requests.len() >> 10).unwrap();
     let allowed = 100 * (2 * received + 64);
     assert!(grown < allowed, "{grown} KiB of {allowed} allowed");
-    let is_logged = eventually(|| broker.log().contains("the client reads too slowly"));
+    let timeouts = || broker.log().matches("the client reads too slowly").count();
+    let is_logged = eventually(|| timeouts() == non_reading.len());
     assert!(is_logged, "{}", broker.log());
-    assert!(eventually(|| non_reading.iter_mut().all(is_closed)));
+    // A socket needs several polls to receive what the kernel has queued, so each poll reads all.
+    assert!(eventually(|| {
+        non_reading.retain_mut(|stream| !is_closed(stream));
+        non_reading.is_empty()
+    }));
 }
 
 #[test]
