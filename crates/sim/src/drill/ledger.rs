@@ -26,8 +26,6 @@ pub(super) struct Ledger {
     forgotten: BTreeMap<BrokerId, BTreeSet<Record>>,
     /// The records that each node has lacked since a power loss took them from its write cache.
     unsynced: BTreeMap<BrokerId, BTreeSet<Record>>,
-    /// The nodes that were ever given up. They discard their diverged logs when they return.
-    pub(super) given_up: BTreeSet<BrokerId>,
     /// The nodes with folders that have vanished, and have not returned.
     pub(super) hidden: BTreeSet<BrokerId>,
     /// The records of topics that a sole voter has acknowledged.
@@ -97,12 +95,7 @@ impl Ledger {
         let numbers = node.numbers();
         let topics = numbers.keys().filter(|&&id| id != METADATA_PARTITION);
         let last = topics.filter_map(|&id| Some((id, cached?)));
-        // The cache also keeps earlier records of a damaged replica.
-        let before = self.copies.get(&node.id).filter(|_| cached.is_some());
-        let had =
-            |it: &Record| it.0 != METADATA_PARTITION && before.is_some_and(|all| has(all, it));
-        let records = last.chain(self.protected.iter().copied().filter(had));
-        let lost = records.filter(|record| !has(&numbers, record));
+        let lost = last.filter(|record| !has(&numbers, record));
         self.unsynced.entry(node.id).or_default().extend(lost);
         self.copies.entry(node.id).or_default().extend(numbers);
         self.rely_on(|_, _| true);
@@ -125,9 +118,6 @@ impl Ledger {
     /// that it has forgotten meet the second condition.
     fn observe(&mut self, node: &SimNode, numbers: &Numbers) {
         let copies = self.copies.entry(node.id).or_default();
-        if self.given_up.contains(&node.id) {
-            copies.retain(|partition, _| !numbers.contains_key(partition));
-        }
         for (&partition, numbers) in numbers {
             copies.entry(partition).or_default().extend(numbers);
         }

@@ -198,7 +198,6 @@ impl Drill {
             }
         }
         self.ledger.rely_on(|node, _| !given_up.contains(&node));
-        self.ledger.given_up.extend(given_up);
         self.pass(1_000)
     }
 
