@@ -81,7 +81,7 @@ impl Chunk {
     }
 
     /// Returns the row of a key, after the changes so far.
-    pub(super) fn get(&self, key: &Key) -> Option<&Image> {
+    fn get(&self, key: &Key) -> Option<&Image> {
         match self.changed.get(key) {
             Some(change) => change.as_ref()?.after.as_ref(),
             None => self.rows.iter().find(|row| row.key == *key),
@@ -94,18 +94,31 @@ impl Chunk {
         !BTreeSet::from_iter(own).is_disjoint(&parents.iter().collect())
     }
 
-    /// Applies the old row of a change. It does not matter whether the query has seen that change.
-    pub(super) fn remove(&mut self, row: Image) {
-        self.changed_bytes += row.bytes();
-        self.changed.insert(row.key, None);
+    /// Applies the old and the new row of a logged change. The caller leaves out a row that is not
+    /// in the chunk's range. It does not matter whether the query has seen that change.
+    pub(super) fn apply(&mut self, layout: &Arc<Layout>, [old, mut new]: [Option<Image>; 2]) {
+        // Omitted values come from the row under the new key. If the query saw later values or
+        // another row there, a complete log has a later change that replaces them. Nothing would
+        // correct values from the old key, under which the query may have seen another row too.
+        if let Some(new) = new.as_mut().filter(|it| !it.unknown.is_empty())
+            && let Some(known) = self.get(&new.key).filter(|it| it.unknown.is_empty())
+        {
+            new.fill_from(&known.values);
+        }
+        self.changed_bytes += old.iter().chain(&new).map(Image::bytes).sum::<usize>();
+        self.changed.extend(old.map(|row| (row.key, None)));
+        if let Some(mut row) = new {
+            let key = std::mem::take(&mut row.key);
+            self.changed
+                .insert(key, Some(Change::of_snapshot(layout, row)));
+        }
     }
 
-    /// Applies the new row of a logged change to the chunk.
-    pub(super) fn put(&mut self, layout: &Arc<Layout>, mut row: Image) {
-        self.changed_bytes += row.bytes();
-        let key = std::mem::take(&mut row.key);
-        self.changed
-            .insert(key, Some(Change::of_snapshot(layout, row)));
+    /// Whether a row lacks large values that the log has left out. This counts only at the mark,
+    /// because such a row may still be deleted or leave the range.
+    pub(super) fn lacks_values(&self) -> bool {
+        let mut changed = self.changed.values().flatten().flat_map(Change::images);
+        changed.any(|row| !row.unknown.is_empty())
     }
 
     /// Whether it has to be read again: the changes take too much memory, or there is no key that

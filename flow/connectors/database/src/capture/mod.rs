@@ -10,6 +10,8 @@ mod progress;
 mod reader;
 mod request;
 mod row;
+#[cfg(test)]
+mod tests;
 
 use async_trait::async_trait;
 use flow_connector_api::Result;

@@ -29,11 +29,15 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The limit until the size of a table's rows is known.
 const FIRST_CHUNK_ROWS: usize = 256;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// The attempts at a chunk after which other tables get their turn.
+/// The attempts at a chunk that lead to a warning. If it is the first chunk of its table, other
+/// tables then get their turn.
 const RETRIES_MAX: u32 = 10;
 /// An attempt to freeze a table reads no rows, so this many count as one.
 const FREEZES_PER_RETRY: u32 = 20;
 const PAGE_BYTES: usize = 1 << 20;
+const LOG_ALL_VALUES: &str = "the log lacks the large values of rows whose keys change, so set REPLICA IDENTITY FULL on it and its partitions";
+const WRITE_LESS: &str =
+    "it needs a moment with fewer writes, or with none if it has no primary key";
 
 /// A stretch of the log.
 #[derive(Default)]
@@ -216,19 +220,28 @@ impl Reader<'_> {
         let (mut rows, mut retries) = (FIRST_CHUNK_ROWS, 0);
         while self.progress.is_reading() && *self.progress.cursor(table) != Cursor::All {
             rows = rows.min(self.progress.request.chunk_rows);
-            let Some(chunk) = self.read_chunk(table, rows).await? else {
+            let chunk = self.read_chunk(table, rows).await?;
+            let lacks_values = chunk.as_ref().is_some_and(Chunk::lacks_values);
+            let Some(chunk) = chunk.filter(|_| !lacks_values) else {
                 (rows, retries) = (rows.div_ceil(2), retries + 1);
                 let pauses = if self.needs_scan {
                     retries / FREEZES_PER_RETRY
                 } else {
                     retries
                 };
-                if pauses >= RETRIES_MAX && *self.progress.cursor(table) == Cursor::Nothing {
+                if pauses >= RETRIES_MAX {
+                    let remedy = if lacks_values {
+                        LOG_ALL_VALUES
+                    } else {
+                        WRITE_LESS
+                    };
+                    let label = table.join(".");
                     self.progress.warn(format!(
-                        "table {} keeps changing while it is read; without a primary key, it needs a moment without writes",
-                        table.join(".")
+                        "table {label} keeps changing while it is read; {remedy}"
                     ));
-                    break;
+                    if *self.progress.cursor(table) == Cursor::Nothing {
+                        break;
+                    }
                 }
                 if !self.needs_scan || retries.is_multiple_of(FREEZES_PER_RETRY) {
                     sleep(RETRY_PAUSE * pauses.min(RETRIES_MAX)).await;
@@ -268,7 +281,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// Reads the next chunk of a table. Returns `None` if the chunk has to be read again.
+    /// Reads the next chunk of a table. Returns `None` if the query or its chunk was of no use.
     async fn read_chunk(&mut self, table: &Names, rows: usize) -> Result<Option<Chunk>> {
         self.await_visibility().await?;
         if !self.progress.is_reading() || *self.progress.cursor(table) == Cursor::All {
@@ -452,24 +465,13 @@ impl Reader<'_> {
         let mut is_whole = true;
         let mut places = is_read.into_iter().zip(is_in_range);
         for change in changes.iter_mut().filter(|it| it.layout.names == *table) {
-            let [before, mut after] = [&mut change.before, &mut change.after].map(|row| {
+            let in_range = [&mut change.before, &mut change.after].map(|row| {
                 let (is_read, is_in_range) = row.as_ref().and_then(|_| places.next())?;
                 row.take_if(|_| !is_read).filter(|_| is_in_range)
             });
             is_whole &= change.before.is_some() || change.images().all(|it| it.unknown.is_empty());
-            if let Some(new) = after.as_mut().filter(|it| !it.unknown.is_empty()) {
-                // If the query saw later values, the change that wrote them is still to come.
-                let same = before.as_ref().filter(|old| old.key == new.key);
-                match same.and_then(|old| self.chunk.as_ref()?.get(&old.key)) {
-                    Some(old) => new.fill_from(&old.values),
-                    None => self.chunk = None,
-                }
-            }
             if let Some(chunk) = &mut self.chunk {
-                before.into_iter().for_each(|row| chunk.remove(row));
-                after
-                    .into_iter()
-                    .for_each(|row| chunk.put(&change.layout, row));
+                chunk.apply(&change.layout, in_range);
             }
         }
         changes.retain(|change| change.images().next().is_some());
