@@ -64,7 +64,10 @@ pub(crate) async fn final_checkpoint(partitions: &Rc<Partitions>) -> bool {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     partitions.with_shard(Shard::end_preallocation);
-    checkpoint(partitions).await;
+    // One checkpoint drops a limited number of removed logs.
+    while checkpoint(partitions).await
+        && partitions.with_shard(|shard| shard.has_pending_removals())
+    {}
     if partitions.with_shard(|shard| shard.has_cache_mark()) {
         tracing::info!(
             "the write cache may still be needed, so releases before 0.5.0 refuse this directory"

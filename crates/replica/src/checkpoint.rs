@@ -30,7 +30,7 @@ use crate::{Effect, LowSpace, Shard};
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoints {
     progress: Option<CheckpointProgress>,
-    /// The last checkpoint had to leave the removed logs to a later one.
+    /// The last checkpoint had to leave removed logs to a later one.
     has_deferred_removals: bool,
     /// A checkpoint failed, and none has completed since.
     has_failed: bool,
@@ -299,13 +299,14 @@ impl<D: Disk> Shard<D> {
 
         // A block in flight may still sync a removed replica's directory, and its replay may need
         // the files.
-        self.checkpoints.has_deferred_removals =
-            self.is_writing_removed() && !defect::is_on(Defect::RemovedBeforeItsBlocks);
-        let removed = if self.checkpoints.has_deferred_removals {
+        let must_wait = self.is_writing_removed() && !defect::is_on(Defect::RemovedBeforeItsBlocks);
+        let removed = if must_wait {
             0
         } else {
-            self.directories.pending_removals().len()
+            self.directories.removals_per_checkpoint()
         };
+        self.checkpoints.has_deferred_removals =
+            must_wait || removed < self.directories.pending_removals().len();
         if defect::is_on(Defect::JournalFreedEarly) {
             self.journal.release(up_to);
         }

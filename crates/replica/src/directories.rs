@@ -8,7 +8,7 @@ use thalweg_log::disk::Disk;
 use thalweg_log::partition::LogRemoval;
 use thalweg_log::{GroupId, PartitionLog};
 
-use crate::limits::LOOKUP_ERRORS_MAX;
+use crate::limits::{CHECKPOINT_REMOVALS_MAX, LOOKUP_ERRORS_MAX};
 use crate::segment_copy::staging_name;
 use crate::{PartitionSpec, Shard};
 
@@ -77,6 +77,14 @@ impl<D: Disk> Directories<D> {
 
     pub(crate) fn pending_removals(&self) -> &[RemovedLog<D>] {
         &self.removed
+    }
+
+    /// How many of the oldest removed logs the next checkpoint drops.
+    pub(crate) fn removals_per_checkpoint(&self) -> usize {
+        let numbered = self.removed.iter().enumerate();
+        let mut with_files = numbered.filter(|(_, log)| log.removal.is_some());
+        let first_left = with_files.nth(CHECKPOINT_REMOVALS_MAX);
+        first_left.map_or(self.removed.len(), |(position, _)| position)
     }
 
     /// Marks the oldest `count` removed logs for deletion, and releases the names under `root` that

@@ -64,6 +64,10 @@ pub(crate) const CHECKPOINT_DIRECTORIES_MAX: usize = 128;
 /// A part also ends after so many producer states, which take about 10 ms to write.
 pub(crate) const CHECKPOINT_PRODUCERS_MAX: usize = 30_000;
 
+/// The removed logs with files that one checkpoint drops. The shard thread renames their directories
+/// in one step. Further checkpoints follow at once.
+pub(crate) const CHECKPOINT_REMOVALS_MAX: usize = 512;
+
 /// The replicas in one journal block, which take about 15 ms. The others wait for the next block.
 pub(crate) const BLOCK_REPLICAS_MAX: usize = 2_048;
 

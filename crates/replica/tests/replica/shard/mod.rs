@@ -411,6 +411,38 @@ fn name_of_a_removed_partition_can_be_reused() {
     assert_eq!(node.shard.partitions().count(), 1);
 }
 
+#[test]
+fn many_removed_logs_are_renamed_over_several_checkpoints() {
+    let mut node = Node::new(SimDisk::new(1));
+    let add = |number| {
+        let mut spec = spec(&format!("topic{number}"));
+        spec.config.write_behind_bytes = 0;
+        node.shard.add(spec, NOW)
+    };
+    let groups = Vec::from_iter((0..520).map(add));
+    node.settle();
+    for &group in &groups {
+        node.append(group, batch(&["a"]));
+    }
+    node.settle();
+    node.shard.start_checkpoint();
+    node.settle();
+
+    for group in groups {
+        node.shard.remove(group);
+    }
+    node.shard.start_checkpoint();
+    for renamed in [512, 8] {
+        for _ in 0..10 {
+            if node.removals.is_empty() {
+                node.perform_except_removals();
+            }
+        }
+        assert_eq!(std::mem::take(&mut node.removals).len(), renamed);
+    }
+    assert!(!node.shard.has_pending_removals());
+}
+
 /// The partition's record is only in the journal, and a checkpoint releases that block.
 #[test]
 fn interrupted_log_removal_is_finished_at_the_next_start() {
