@@ -169,6 +169,9 @@ pub(crate) const VALIDATION_JOBS_MAX: usize = COLD_READERS_MAX / 2;
 /// The topics that are created or reconfigured without a pause, at about 0.1 ms each.
 pub(crate) const TOPICS_PER_STEP: usize = 200;
 
+/// The replicas that are created or removed without a pause. Creating one takes about 0.04 ms.
+pub(crate) const REPLICAS_PER_STEP: usize = 256;
+
 /// A Produce request with more partitions than this is decoded in one step and appended in another.
 pub(crate) const INLINE_PRODUCE_PARTITIONS_MAX: usize = 2_000;
 

@@ -99,6 +99,7 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
     cluster.partitions.schedule_flush();
     cluster.partitions.reschedule_timer();
     spawn_local(replay_loop(Rc::clone(cluster), group));
+    spawn_local(super::replica_backlog::backlog_loop(Rc::clone(cluster)));
     spawn_local(identify_seeds(Rc::clone(cluster)));
     spawn_local(reassignment_loop(Rc::clone(cluster)));
     spawn_local(maintenance_loop(Rc::clone(cluster)));

@@ -22,7 +22,7 @@ pub(crate) trait Hooks {
     /// The local replicas of deleted topics are about to be removed.
     fn removing_replicas(&self, groups: &[GroupId]);
 
-    /// The routes and replicas of these topics are gone.
+    /// The routes of these topics are gone. Some of their replicas may be removed later.
     fn topics_removed(&self, topics: &[&TopicImage]);
 
     /// Handles a request that another node forwarded to the controller. An empty response closes

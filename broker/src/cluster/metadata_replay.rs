@@ -1,10 +1,11 @@
 //! Replays the metadata log into the image, and reconciles this node's replicas and routes with it.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use thalweg_cluster::local_replicas::{LogSettings, drop_removed, reconcile_topic};
+use thalweg_cluster::local_replicas::{LogSettings, Slice, drop_removed, reconcile_slice};
 use thalweg_cluster::{FollowError, MetadataEvent, controller, metadata_log};
 use thalweg_link::edge::budget;
 use thalweg_log::{CompactionConfig, GroupId, LogConfig, TieringConfig};
@@ -16,7 +17,7 @@ use thalweg_model::{Offset, Tick, Uuid};
 use thalweg_replica::{CacheLimits, Isolation};
 
 use super::{Cluster, TopicRoute, TopicRules};
-use crate::limits::{MAINTENANCE_INTERVAL, TOPICS_PER_STEP};
+use crate::limits::{MAINTENANCE_INTERVAL, REPLICAS_PER_STEP, TOPICS_PER_STEP};
 use crate::partition::wait::WaitCondition;
 use crate::task::{pause, spawn_local};
 
@@ -71,10 +72,11 @@ impl Cluster {
                 }
             }
             Ok(events) => {
+                let mut replicas_left = self.replicas_per_step();
                 for events in events {
                     match events {
                         MetadataEvent::Current { removed } => self.reconcile_all(&removed),
-                        MetadataEvent::Changed(changes) => self.apply(&changes),
+                        MetadataEvent::Changed(changes) => self.apply(&changes, &mut replicas_left),
                     }
                 }
                 self.stop_if_removed();
@@ -82,6 +84,16 @@ impl Cluster {
                 self.partitions.schedule_flush();
             }
             Err(error) => self.on_metadata_damaged(&error),
+        }
+    }
+
+    /// How many replicas one step may create or remove. The recovery of a starting node needs all
+    /// of them at once.
+    fn replicas_per_step(&self) -> usize {
+        if self.lifecycle.phase().is_starting() {
+            usize::MAX
+        } else {
+            REPLICAS_PER_STEP
         }
     }
 
@@ -151,8 +163,9 @@ impl Cluster {
         }
     }
 
-    /// Applies one change of the image to the shard, the routes and the coordinators.
-    fn apply(self: &Rc<Self>, changes: &MetadataChanges) {
+    /// Applies one change of the image to the shard, the routes and the coordinators. It creates
+    /// or removes up to `replicas_left` replicas, and leaves the others to the backlog.
+    fn apply(self: &Rc<Self>, changes: &MetadataChanges, replicas_left: &mut usize) {
         if changes.quorum {
             self.reconcile_quorum();
         }
@@ -161,13 +174,14 @@ impl Cluster {
         }
 
         let removed = changes.topics_removed.iter().map(|topic| &**topic);
-        let removed: Vec<_> = removed.filter(|topic| self.remove_topic(topic)).collect();
+        let removed = removed.filter(|topic| self.remove_topic(topic, replicas_left));
+        let removed: Vec<_> = removed.collect();
         if !removed.is_empty() {
             self.call_hook(|hooks| hooks.topics_removed(&removed));
         }
         let touched = changes.topics_created.iter().chain(&changes.topics_changed);
         for topic in sources_first(touched) {
-            self.reconcile_topic(topic);
+            self.reconcile_within(topic, replicas_left);
         }
 
         let image = self.image();
@@ -186,7 +200,7 @@ impl Cluster {
 
         let mut reconfigured = sources_first(reconfigured.into_iter());
         for topic in reconfigured.by_ref().take(TOPICS_PER_STEP) {
-            self.reconcile_topic(topic);
+            self.reconcile_within(topic, replicas_left);
         }
         let remaining: Vec<_> = reconfigured.map(|topic| topic.id).collect();
         if !remaining.is_empty() {
@@ -199,7 +213,8 @@ impl Cluster {
         for id in topics {
             pause().await;
             if let Some(topic) = self.image().topic_by_id(id) {
-                self.reconcile_topic(topic);
+                // Any missing replicas are in the backlog already.
+                self.reconcile_within(topic, &mut 0);
                 self.partitions.schedule_flush();
             }
         }
@@ -208,6 +223,24 @@ impl Cluster {
 
     /// Reconciles a topic's local replicas, settings and route with the image.
     pub(super) fn reconcile_topic(&self, topic: &TopicImage) {
+        self.reconcile_slice(
+            topic,
+            &mut Slice::new(0..topic.partitions.len(), usize::MAX),
+        );
+    }
+
+    /// The same, but leaves new replicas beyond `replicas_left` to the backlog.
+    fn reconcile_within(&self, topic: &TopicImage, replicas_left: &mut usize) {
+        let mut slice = Slice::new(0..topic.partitions.len(), *replicas_left);
+        self.reconcile_slice(topic, &mut slice);
+        *replicas_left = slice.creations_left;
+        if let Some(first) = slice.first_deferred {
+            self.backlog.create_later(topic.id, first);
+        }
+    }
+
+    /// The same for some partitions. The others keep their locations.
+    pub(super) fn reconcile_slice(&self, topic: &TopicImage, slice: &mut Slice) {
         let image = self.image();
         let layers = ConfigLayers::new(&image, self.broker, &self.static_configs);
         let mut config = layers.topic_config(&topic.name);
@@ -252,9 +285,9 @@ impl Cluster {
                 source.map_or_else(Vec::new, |source| source.locations.clone())
             }
             None => {
-                let held = self
-                    .partitions
-                    .with_shard(|shard| reconcile_topic(shard, local_node, topic, &settings, now));
+                let held = self.partitions.with_shard(|shard| {
+                    reconcile_slice(shard, local_node, topic, slice, &settings, now)
+                });
                 for group in held
                     .places
                     .iter()
@@ -266,9 +299,12 @@ impl Cluster {
                     });
                 }
                 self.mark_obsolete(&held.obsolete);
-                self.reconcile_throttled_replicas(topic, &held.places);
+                let Range { start, end } = slice.partitions;
+                self.reconcile_throttled_replicas(topic, start, &held.places);
                 self.partitions.reschedule_timer();
-                held.places
+                let old = previous.iter().flat_map(|route| &route.locations).copied();
+                let before = old.clone().take(start);
+                before.chain(held.places).chain(old.skip(end)).collect()
             }
         };
 
@@ -295,7 +331,7 @@ impl Cluster {
     }
 
     /// Returns whether the topic had a route.
-    fn remove_topic(self: &Rc<Self>, topic: &TopicImage) -> bool {
+    fn remove_topic(self: &Rc<Self>, topic: &TopicImage, replicas_left: &mut usize) -> bool {
         let Some(route) = self.routes.borrow_mut().remove(topic.id) else {
             return false;
         };
@@ -308,11 +344,10 @@ impl Cluster {
             .iter()
             .filter_map(|location| location.local_group())
             .collect();
-        self.call_hook(|hooks| hooks.removing_replicas(&groups));
-        for group in groups {
-            self.partitions.with_shard(|shard| shard.remove(group));
-            self.partitions.schedule_cleanup();
-        }
+        let (later, at_once) = groups.split_at(groups.len().saturating_sub(*replicas_left));
+        *replicas_left -= at_once.len();
+        self.remove_replicas(at_once);
+        self.backlog.remove_later(later);
         self.drop_obsolete_of(topic.id);
         self.leaders.borrow_mut().forget(topic.id);
         true

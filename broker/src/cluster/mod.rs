@@ -34,6 +34,7 @@ mod readiness;
 mod reassignment_throttle;
 mod reassignments;
 mod recovery;
+mod replica_backlog;
 mod replica_maintenance;
 mod resignations;
 mod rollback_guard;
@@ -106,6 +107,7 @@ pub(crate) struct Cluster {
     relayed: RefCell<cut_links::Relayed>,
     /// Local replicas that are no longer assigned to this node.
     obsolete: RefCell<Obsolete>,
+    backlog: replica_backlog::ReplicaBacklog,
     hooks: OnceCell<Weak<dyn Hooks>>,
     /// Notified when the image changes.
     image_changed: Notify,
@@ -158,6 +160,7 @@ impl Cluster {
             leaders: RefCell::default(),
             relayed: RefCell::default(),
             obsolete: RefCell::default(),
+            backlog: replica_backlog::ReplicaBacklog::default(),
             hooks: OnceCell::new(),
             image_changed: Notify::new(),
             leaders_changed: Notify::new(),

@@ -29,10 +29,11 @@ impl Cluster {
             .with_shard(|shard| shard.set_throttle_rate(rate));
     }
 
-    /// Marks which partitions of a topic are throttled.
+    /// Marks which partitions of a topic are throttled. `locations` begins at the index `first`.
     pub(super) fn reconcile_throttled_replicas(
         &self,
         topic: &TopicImage,
+        first: usize,
         locations: &[PartitionLocation],
     ) {
         let image = self.image();
@@ -40,7 +41,7 @@ impl Cluster {
         let listed = configs.get(REPLICAS).map_or("", |listed| &**listed);
         let throttled = Throttled::parse(listed, self.broker);
         self.partitions.with_shard(|shard| {
-            for (partition, location) in (0..).zip(locations) {
+            for (partition, location) in (0..).skip(first).zip(locations) {
                 if let Some(group) = location.local_group() {
                     shard.set_throttled(group, throttled.contains(partition));
                 }

@@ -59,7 +59,7 @@ async fn confirm(cluster: &Cluster, offset: Offset) -> bool {
     if offset == Offset::ZERO {
         return true;
     }
-    if !cluster.follower.borrow().is_current() {
+    if !cluster.follower.borrow().is_current() || cluster.has_replicas_to_remove() {
         return false;
     }
     checkpoint(&cluster.partitions).await;

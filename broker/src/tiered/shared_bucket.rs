@@ -95,6 +95,7 @@ impl Tiered {
 
     fn is_released(&self, topic: Uuid) -> bool {
         self.cluster.image().topic_by_id(topic).is_none()
+            && !self.cluster.has_replicas_to_remove()
             && !self.uploading.borrow().values().any(|id| *id == topic)
     }
 

@@ -5,18 +5,20 @@ use std::thread;
 use thalweg_model::batch::StoredBatch;
 use thalweg_model::compression::Compression;
 use thalweg_wire::Str;
+use thalweg_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use thalweg_wire::messages::create_topics_request::CreatableTopic;
 use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 use thalweg_wire::messages::{
-    ConsumerGroupHeartbeatRequest, CreateTopicsRequest, DescribeConfigsRequest,
-    FindCoordinatorRequest, ProduceRequest,
+    ConsumerGroupHeartbeatRequest, CreatePartitionsRequest, CreateTopicsRequest,
+    DeleteTopicsRequest, DescribeConfigsRequest, FindCoordinatorRequest, ProduceRequest,
 };
 
 use crate::harness::{
     Broker, batch, eventually, fetch_request, produce_request, topic_produce_data,
 };
-use crate::metrics::MetricsPage;
+use crate::metrics::{ANY_PORT, MetricsPage};
 use crate::trio::{COMBINED, TestCluster, create};
+use crate::views::create_view;
 
 /// This is more than one slice of a request has, and than one step reconfigures.
 const TOPICS: usize = 250;
@@ -241,4 +243,57 @@ fn a_changed_default_reaches_the_last_of_many_topics() {
         .unwrap()
         .0
         == MESSAGE_TOO_LARGE));
+}
+
+#[test]
+fn a_topic_of_several_steps_is_created_and_deleted_completely() {
+    const PARTITIONS: i32 = 600;
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = Broker::start_with(dir.path(), &[ANY_PORT]);
+    let replicas = || MetricsPage::scrape(&broker).count("thalweg_partitions");
+    let before = replicas();
+    let mut client = broker.connect();
+    create_topics(&broker, 1, PARTITIONS);
+    create_view(
+        &mut client,
+        "view",
+        "many.000",
+        "filter-json(field: c, equals: EU)",
+    );
+    assert_eq!(replicas(), before + 600);
+
+    // The view follows the partitions that later steps add to its source.
+    let grow = CreatePartitionsRequest {
+        topics: vec![CreatePartitionsTopic {
+            name: Str::from("many.000"),
+            count: 2 * PARTITIONS,
+            assignments: None,
+        }],
+        timeout_ms: 60_000,
+        ..CreatePartitionsRequest::default()
+    };
+    assert_eq!(client.call(&grow, 3).unwrap().results[0].error_code, 0);
+    assert_eq!(replicas(), before + 1_200);
+    let value = br#"{"c":"EU"}"#.to_vec();
+    for partition in [0, 255, 256, PARTITIONS, 2 * PARTITIONS - 1] {
+        let records = batch(std::slice::from_ref(&value), None);
+        assert_eq!(
+            client.produce("many.000", partition, records).unwrap(),
+            (0, 0)
+        );
+        assert_eq!(
+            client.read_all("view", partition).unwrap(),
+            [(0, value.clone())]
+        );
+    }
+
+    let delete = DeleteTopicsRequest {
+        topic_names: vec![Str::from("view"), Str::from("many.000")],
+        timeout_ms: 60_000,
+        ..DeleteTopicsRequest::default()
+    };
+    let deleted = client.call(&delete, 5).unwrap().responses;
+    assert!(deleted.iter().all(|it| it.error_code == 0), "{deleted:?}");
+    assert!(eventually(|| replicas() == before));
+    assert!(broker.terminate().success());
 }

@@ -1,6 +1,7 @@
 //! Creates and removes a node's replicas to match the metadata image.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use thalweg_log::disk::Disk;
 use thalweg_log::{GroupId, LogConfig};
@@ -64,13 +65,65 @@ pub struct TopicReplicas {
 /// lose acknowledged records.
 pub fn reconcile_topic<D: Disk>(
     shard: &mut Shard<D>,
-    (node, directories): (BrokerId, &[Uuid]),
+    local_node: (BrokerId, &[Uuid]),
     topic: &TopicImage,
     settings: &LogSettings,
     now: Now,
 ) -> TopicReplicas {
+    let mut all = Slice::new(0..topic.partitions.len(), usize::MAX);
+    reconcile_slice(shard, local_node, topic, &mut all, settings, now)
+}
+
+/// The part of a topic that is reconciled in one step.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Slice {
+    /// The indexes of its partitions.
+    pub partitions: Range<usize>,
+    /// How many more replicas may be created.
+    pub creations_left: usize,
+    /// The first partition whose replica was left for a later step.
+    pub first_deferred: Option<usize>,
+}
+
+impl Slice {
+    /// A slice in which at most `creations_max` replicas are created.
+    #[must_use]
+    pub fn new(partitions: Range<usize>, creations_max: usize) -> Self {
+        Self {
+            partitions,
+            creations_left: creations_max,
+            first_deferred: None,
+        }
+    }
+
+    /// Whether the partition's replica may be created now. Coordinators and unclean elections rely
+    /// on the replicas that the image assigns, so theirs never wait.
+    fn admits(&mut self, topic: &TopicImage, position: usize) -> bool {
+        let is_urgent = topic.is_internal() || topic.partitions[position].unclean.is_some();
+        if self.creations_left == 0 && !is_urgent {
+            self.first_deferred.get_or_insert(position);
+            return false;
+        }
+        self.creations_left = self.creations_left.saturating_sub(1);
+        true
+    }
+}
+
+/// As [`reconcile_topic`], for the partitions of a slice. Existing replicas are always configured.
+/// A partition whose replica has to wait is reported as being elsewhere.
+#[doc(hidden)]
+pub fn reconcile_slice<D: Disk>(
+    shard: &mut Shard<D>,
+    (node, directories): (BrokerId, &[Uuid]),
+    topic: &TopicImage,
+    slice: &mut Slice,
+    settings: &LogSettings,
+    now: Now,
+) -> TopicReplicas {
     let mut held = TopicReplicas::default();
-    for (index, partition) in topic.indexed() {
+    let partitions = topic.indexed().skip(slice.partitions.start);
+    for (position, (index, partition)) in slice.partitions.clone().zip(partitions) {
         let id = TopicPartition {
             topic: topic.id,
             partition: index,
@@ -87,6 +140,7 @@ pub fn reconcile_topic<D: Disk>(
                     && (is_usable || defect::is_on(Defect::LostReplicaVotesAgain))
             }
         });
+        let own = own.filter(|_| known.is_some() || slice.admits(topic, position));
 
         let location = if let Some(own) = own {
             if let Some((group, _)) = known {
@@ -297,3 +351,95 @@ pub use self::{
     PartitionLocation as Place, TopicReplicas as Held, completed_reassignments as settled,
     reconcile_topic as hold,
 };
+
+#[cfg(test)]
+mod tests {
+    use thalweg_log::disk::SimDisk;
+    use thalweg_log::journal::JournalOptions;
+    use thalweg_log::limits::MANIFEST_BYTES_MIN;
+    use thalweg_model::{LeaderEpoch, Tick, Timestamp};
+    use thalweg_replica::ShardConfig;
+
+    use super::*;
+
+    const NODE: BrokerId = BrokerId(1);
+    const DIRECTORY: Uuid = Uuid::from_bytes([9; 16]);
+    const NOW: Now = Now {
+        tick: Tick(0),
+        wall: Timestamp(0),
+    };
+
+    fn shard() -> Shard<SimDisk> {
+        let config = ShardConfig {
+            dir: "/data".into(),
+            directory: DIRECTORY,
+            seed: 1,
+            journal: JournalOptions::default(),
+            manifest_bytes_min: MANIFEST_BYTES_MIN,
+        };
+        Shard::open(SimDisk::new(1), config, NOW).unwrap()
+    }
+
+    /// A topic with one replica of each partition, on these brokers.
+    fn topic(name: &str, brokers: &[i32]) -> TopicImage {
+        let partition = |broker| PartitionImage {
+            replicas: vec![Replica {
+                id: ReplicaId(1),
+                broker,
+                directory: DIRECTORY,
+            }],
+            leader: Some(broker),
+            leader_epoch: LeaderEpoch::default(),
+            in_sync: vec![broker],
+            moves: None,
+            sole_voter: None,
+            unclean: None,
+        };
+        TopicImage {
+            name: name.into(),
+            id: Uuid::from_bytes([1; 16]),
+            partitions: brokers.iter().map(|&id| partition(BrokerId(id))).collect(),
+            view_of: None,
+            modules: Vec::new().into(),
+        }
+    }
+
+    /// Returns which partitions of the slice are local, and the first one that has to wait.
+    fn reconcile(
+        shard: &mut Shard<SimDisk>,
+        topic: &TopicImage,
+        mut slice: Slice,
+    ) -> (Vec<usize>, Option<usize>) {
+        let settings = LogSettings {
+            config: LogConfig::default(),
+            min_insync_replicas: 1,
+        };
+        let local_node = (NODE, &[DIRECTORY][..]);
+        let held = reconcile_slice(shard, local_node, topic, &mut slice, &settings, NOW);
+        assert_eq!(held.places.len(), slice.partitions.len());
+        assert!(held.obsolete.is_empty());
+        let places = slice.partitions.zip(held.places);
+        let local = places.filter_map(|(position, place)| place.local_group().map(|_| position));
+        (local.collect(), slice.first_deferred)
+    }
+
+    #[test]
+    fn a_slice_creates_a_limited_number_of_replicas() {
+        let (mut shard, topic) = (shard(), topic("t", &[1, 2, 1, 2, 1, 1, 1]));
+        let mut step = |partitions, creations_max| {
+            let result = reconcile(&mut shard, &topic, Slice::new(partitions, creations_max));
+            (result, shard.partitions().count())
+        };
+        assert_eq!(step(0..7, 2), ((vec![0, 2], Some(4)), 2));
+        assert_eq!(step(0..7, 0), ((vec![0, 2], Some(4)), 2));
+        assert_eq!(step(4..6, 2), ((vec![4, 5], None), 4));
+        assert_eq!(step(0..7, 1), ((vec![0, 2, 4, 5, 6], None), 5));
+    }
+
+    #[test]
+    fn the_replicas_of_an_internal_topic_never_wait() {
+        let topic = topic("__consumer_offsets", &[1, 1]);
+        let result = reconcile(&mut shard(), &topic, Slice::new(0..2, 0));
+        assert_eq!(result, (vec![0, 1], None));
+    }
+}
