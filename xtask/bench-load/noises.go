@@ -29,6 +29,7 @@ var noises = map[string]func(*neighbour, context.Context) (func() error, error){
 	"slow-consumers": (*neighbour).slowConsumers,
 	"producers":      (*neighbour).shortLivedProducers,
 	"requests":       (*neighbour).requestBursts,
+	"wide-topic":     (*neighbour).wideTopic,
 }
 
 func (n *neighbour) scaled(count int) int { return max(1, count*n.percent/100) }
@@ -51,6 +52,19 @@ func (n *neighbour) createOwn(ctx context.Context, partitions int) ([]*leader, e
 	}
 	leaders, _, err := n.leaders(ctx, n.admin)
 	return leaders, err
+}
+
+// wideTopic creates a topic with very many partitions, and deletes it once they have leaders.
+func (n *neighbour) wideTopic(ctx context.Context) (func() error, error) {
+	return func() error {
+		if _, err := n.createOwn(ctx, n.scaled(10_000)); err != nil {
+			return err
+		}
+		_, err := remove(ctx, &n.load)
+		// The nodes remove the replicas after the response.
+		time.Sleep(5 * time.Second)
+		return err
+	}, nil
 }
 
 // createMany creates topics of one partition, whose names begin with the prefix.

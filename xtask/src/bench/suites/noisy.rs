@@ -24,7 +24,7 @@ pub(super) const SUITE: Suite = Suite {
     run,
 };
 
-const LOADS: [Entry; 6] = [
+const LOADS: [Entry; 7] = [
     Entry::new(
         "gzip",
         "Four producers write 40,000 records of 2 kB to a partition with `compression.type=gzip`",
@@ -48,6 +48,10 @@ const LOADS: [Entry; 6] = [
     Entry::new(
         "requests",
         "With 10,000 topics and 50,000 each of groups, producers and ACLs, ten connections send each of 18 requests whose cost grows with those",
+    ),
+    Entry::new(
+        "wide-topic",
+        "A client creates a topic of 10,000 partitions, and deletes it",
     ),
 ];
 
