@@ -79,12 +79,13 @@ impl<D: Disk> Directories<D> {
         &self.removed
     }
 
-    /// How many of the oldest removed logs the next checkpoint drops.
+    /// How many of the oldest removed logs the next checkpoint drops. The last one is that of a
+    /// group, because the group's staged logs precede it, and must not be deleted without it.
     pub(crate) fn removals_per_checkpoint(&self) -> usize {
-        let numbered = self.removed.iter().enumerate();
-        let mut with_files = numbered.filter(|(_, log)| log.removal.is_some());
-        let first_left = with_files.nth(CHECKPOINT_REMOVALS_MAX);
-        first_left.map_or(self.removed.len(), |(position, _)| position)
+        let counted = (1..).zip(&self.removed);
+        let mut groups = counted.filter(|(_, log)| log.group.is_some() && log.removal.is_some());
+        let last = groups.nth(CHECKPOINT_REMOVALS_MAX - 1);
+        last.map_or(self.removed.len(), |(count, _)| count)
     }
 
     /// Marks the oldest `count` removed logs for deletion, and releases the names under `root` that
