@@ -125,6 +125,13 @@ fn a_given_up_node_is_not_elected_after_a_revert_that_no_witness_has_proven() {
 }
 
 #[test]
+fn a_recovery_reuses_no_replica_id_of_the_history_that_it_discards() {
+    for seed in [750_000_469, 750_000_526] {
+        assert_passes_with(seed, &["follows ChooseHistory", "are recovered"]);
+    }
+}
+
+#[test]
 fn a_replica_that_has_lost_its_cache_continues_without_a_damaged_partner() {
     assert_passes_with(710_001_108, &["t* of 3 vanish", "2 notes: 1 replicas take"]);
 }
