@@ -132,12 +132,7 @@ pub fn reconcile_slice<D: Disk>(
         let known = shard.local_replica(id);
         let mut replicas = partition.replicas.iter();
         let own = replicas.find(|candidate| match known {
-            Some((_, known)) => {
-                // A node that was given up may have the id from metadata that has been discarded.
-                let is_here =
-                    candidate.broker == node || directories.contains(&candidate.directory);
-                candidate.id == known && is_here && !candidate.is_marked_lost()
-            }
+            Some((_, known)) => candidate.id == known && !candidate.is_marked_lost(),
             None => {
                 let is_usable = directories.contains(&candidate.directory)
                     && !shard.is_damaged(id, candidate.id);
@@ -367,8 +362,8 @@ mod tests {
 
     use super::*;
 
+    const NODE: BrokerId = BrokerId(1);
     const DIRECTORY: Uuid = Uuid::from_bytes([9; 16]);
-    const LOCAL_NODE: (BrokerId, &[Uuid]) = (BrokerId(1), &[DIRECTORY]);
     const NOW: Now = Now {
         tick: Tick(0),
         wall: Timestamp(0),
@@ -383,13 +378,6 @@ mod tests {
             manifest_bytes_min: MANIFEST_BYTES_MIN,
         };
         Shard::open(SimDisk::new(1), config, NOW).unwrap()
-    }
-
-    fn settings() -> LogSettings {
-        LogSettings {
-            config: LogConfig::default(),
-            min_insync_replicas: 1,
-        }
     }
 
     /// A topic with one replica of each partition, on these brokers.
@@ -422,7 +410,12 @@ mod tests {
         topic: &TopicImage,
         mut slice: Slice,
     ) -> (Vec<usize>, Option<usize>) {
-        let held = reconcile_slice(shard, LOCAL_NODE, topic, &mut slice, &settings(), NOW);
+        let settings = LogSettings {
+            config: LogConfig::default(),
+            min_insync_replicas: 1,
+        };
+        let local_node = (NODE, &[DIRECTORY][..]);
+        let held = reconcile_slice(shard, local_node, topic, &mut slice, &settings, NOW);
         assert_eq!(held.places.len(), slice.partitions.len());
         assert!(held.obsolete.is_empty());
         let places = slice.partitions.zip(held.places);
@@ -441,20 +434,6 @@ mod tests {
         assert_eq!(step(0..7, 0), ((vec![0, 2], Some(4)), 2));
         assert_eq!(step(4..6, 2), ((vec![4, 5], None), 4));
         assert_eq!(step(0..7, 1), ((vec![0, 2, 4, 5, 6], None), 5));
-    }
-
-    #[test]
-    fn a_replica_whose_id_belongs_to_another_node_is_obsolete() {
-        let (mut shard, mut topic) = (shard(), topic("t", &[1]));
-        let here = reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW);
-        let mut partition = topic.partitions[0].clone();
-        partition.replicas[0].broker = BrokerId(2);
-        partition.replicas[0].directory = Uuid::from_bytes([8; 16]);
-        topic.partitions = [partition].into_iter().collect();
-
-        let held = reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW);
-        assert_eq!(held.places[0].local_group(), None);
-        assert_eq!(held.obsolete, [here.places[0].local_group().unwrap()]);
     }
 
     #[test]

@@ -2,8 +2,7 @@
 
 use thalweg_sim::{
     Histories, Trimmed, lose_sole_voter_and_grant, recover_beside_follower_of_restored,
-    recover_restored_and_intact, restart_reverted_nodes, restore_beside_damaged_partner,
-    return_after_unproven_revert, run_drill,
+    recover_restored_and_intact, restart_reverted_nodes, restore_beside_damaged_partner, run_drill,
 };
 
 use crate::situation::search;
@@ -109,25 +108,6 @@ fn a_sole_voter_whose_grant_is_lost_keeps_its_records_for_the_operator() {
         let takeover = "replicas take over";
         let kept = ["3 notes: t2-0 has diverged", "t2-0 is quarantined"];
         assert_passes_with(seed, &[takeover, cause, takeover, kept[0], kept[1]]);
-    }
-}
-
-#[test]
-fn a_given_up_node_is_not_elected_after_a_revert_that_no_witness_has_proven() {
-    // Random skips would give the first history the higher term in these seeds.
-    for seed in [5, 8] {
-        let outcome = return_after_unproven_revert(seed).outcome;
-        assert_eq!(outcome.violation, None, "seed {seed}");
-        let has = |event| outcome.trace.text().contains(event);
-        let is_overruled = has("3 restarts itself: this node was given up");
-        assert!(is_overruled && !has("follows ChooseHistory"), "seed {seed}");
-    }
-}
-
-#[test]
-fn a_recovery_reuses_no_replica_id_of_the_history_that_it_discards() {
-    for seed in [750_000_469, 750_000_526] {
-        assert_passes_with(seed, &["follows ChooseHistory", "are recovered"]);
     }
 }
 
