@@ -50,6 +50,15 @@ impl Group {
         self.node.raft.state == StateRole::Candidate
     }
 
+    /// The candidate that has this replica's vote, until a leader of that term has appeared.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn supported_candidate(&self) -> Option<ReplicaId> {
+        let raft = &self.node.raft;
+        let is_undecided = raft.leader_id == 0 && raft.raft_log.last_term() < raft.term;
+        (is_undecided && raft.vote != 0 && raft.vote != raft.id).then_some(ReplicaId(raft.vote))
+    }
+
     /// Reports that messages to a replica were lost. The leader sends it one at a time until it
     /// responds.
     pub fn unreachable(&mut self, replica: ReplicaId) {

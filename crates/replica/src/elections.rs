@@ -60,8 +60,12 @@ impl<D: Disk> Shard<D> {
             let Some(replica) = replica.filter(|replica| replica.may_campaign(&self.links)) else {
                 continue;
             };
-            // Do not restart an election whose votes are in flight.
-            if !replica.group.is_being_elected() {
+            // An election whose votes are in flight is not restarted. A voter's next term would
+            // depose the candidate that it has just elected.
+            let candidate = replica.group.supported_candidate();
+            let awaits_result = !self.pacing.is_eager
+                && candidate.is_some_and(|id| replica.is_reachable(&self.links, id));
+            if !replica.group.is_being_elected() && !awaits_result {
                 replica.group.campaign();
             }
             // A campaign that cannot succeed would only keep others waiting.

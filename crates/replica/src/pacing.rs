@@ -14,7 +14,7 @@ pub(crate) struct Pacing {
     owing: GroupSet,
     deadline: Option<Tick>,
     /// See [`Shard::replicate_eagerly`].
-    is_eager: bool,
+    pub(crate) is_eager: bool,
 }
 
 impl Pacing {

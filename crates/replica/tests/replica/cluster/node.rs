@@ -79,6 +79,8 @@ pub(crate) struct Node {
     writes: VecDeque<(u64, BlockJob<SimDisk>)>,
     /// How long a write takes.
     pub(crate) disk_ms: u64,
+    /// How long its replicas' messages take.
+    pub(crate) send_ms: u64,
     /// Journal blocks until a checkpoint begins, before the shard's next flush.
     pub(crate) blocks_to_checkpoint: usize,
     pub(crate) results: BTreeMap<Ticket, Result<Appended, AppendError>>,
@@ -108,6 +110,7 @@ impl Cluster {
                 is_up: true,
                 writes: VecDeque::new(),
                 disk_ms: DISK_MS,
+                send_ms: NET_MS,
                 blocks_to_checkpoint: 0,
                 results: BTreeMap::new(),
                 notices: Vec::new(),
@@ -140,8 +143,9 @@ impl Cluster {
     pub(crate) fn run(&mut self, ms: u64) {
         for _ in 0..ms {
             self.ms += 1;
-            while self.network.front().is_some_and(|(at, ..)| *at <= self.ms) {
-                let (_, from, to, event) = self.network.pop_front().unwrap();
+            let due: VecDeque<_>;
+            (due, self.network) = self.network.drain(..).partition(|it| it.0 <= self.ms);
+            for (_, from, to, event) in due {
                 self.deliver(from, to, event);
             }
             for at in 0..3 {
@@ -229,7 +233,7 @@ impl Cluster {
                         node.messages += 1;
                         let to = usize::try_from(to.0).unwrap() - 1;
                         let event = NetworkEvent::Message(partition, Box::new(message));
-                        self.network.push_back((ms + NET_MS, at, to, event));
+                        self.network.push_back((ms + node.send_ms, at, to, event));
                     }
                     Effect::Beat {
                         to,

@@ -122,3 +122,23 @@ fn a_node_runs_a_limited_number_of_campaigns_until_all_partitions_have_a_leader(
     assert!(simultaneous_elections(256) >= 30);
     assert!(simultaneous_elections(4) <= 2 * 4);
 }
+
+/// The leader epoch that a new partition ends with, if its preferred replica's node is slow.
+fn first_lasting_epoch(eager_nodes: &[usize], send_ms: u64) -> i32 {
+    let (mut cluster, _) = idle_partition(eager_nodes);
+    cluster.nodes[0].send_ms = send_ms;
+    let group = cluster.add(1, 1);
+    cluster.run(3_000);
+    let leader = &cluster.nodes[cluster.leader(group).unwrap()];
+    leader.shard.leader_epoch(group).unwrap().value()
+}
+
+#[test]
+fn voters_do_not_depose_the_slow_candidate_that_they_have_elected() {
+    let first = first_lasting_epoch(&[], 1);
+    for send_ms in (10..300).step_by(10) {
+        assert_eq!(first_lasting_epoch(&[], send_ms), first, "{send_ms} ms");
+    }
+    // Earlier releases need a second election, which shows that the test reaches the race.
+    assert!(first_lasting_epoch(&[0, 1, 2], 100) > first);
+}
