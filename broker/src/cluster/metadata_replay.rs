@@ -19,7 +19,6 @@ use thalweg_replica::{CacheLimits, Isolation};
 use super::{Cluster, TopicRoute, TopicRules};
 use crate::limits::{MAINTENANCE_INTERVAL, REPLICAS_PER_STEP, TOPICS_PER_STEP};
 use crate::partition::wait::WaitCondition;
-use crate::task::{pause, spawn_local};
 
 /// A deadline that never expires.
 const NEVER: Tick = Tick(u64::MAX >> 16);
@@ -202,31 +201,15 @@ impl Cluster {
         for topic in reconfigured.by_ref().take(TOPICS_PER_STEP) {
             self.reconcile_within(topic, replicas_left);
         }
-        let remaining: Vec<_> = reconfigured.map(|topic| topic.id).collect();
-        if !remaining.is_empty() {
-            spawn_local(Rc::clone(self).reconfigure(remaining));
+        for topic in reconfigured {
+            self.backlog.reconcile_later(topic.id, 0);
         }
-    }
-
-    /// Applies the current settings to many topics, between other work.
-    async fn reconfigure(self: Rc<Self>, topics: Vec<Uuid>) {
-        for id in topics {
-            pause().await;
-            if let Some(topic) = self.image().topic_by_id(id) {
-                // Any missing replicas are in the backlog already.
-                self.reconcile_within(topic, &mut 0);
-                self.partitions.schedule_flush();
-            }
-        }
-        self.image_changed.notify_waiters();
     }
 
     /// Reconciles a topic's local replicas, settings and route with the image.
     pub(super) fn reconcile_topic(&self, topic: &TopicImage) {
-        self.reconcile_slice(
-            topic,
-            &mut Slice::new(0..topic.partitions.len(), usize::MAX),
-        );
+        let mut unlimited = usize::MAX;
+        self.reconcile_within(topic, &mut unlimited);
     }
 
     /// The same, but leaves new replicas beyond `replicas_left` to the backlog.
@@ -235,7 +218,7 @@ impl Cluster {
         self.reconcile_slice(topic, &mut slice);
         *replicas_left = slice.creations_left;
         if let Some(first) = slice.first_deferred {
-            self.backlog.create_later(topic.id, first);
+            self.backlog.reconcile_later(topic.id, first);
         }
     }
 

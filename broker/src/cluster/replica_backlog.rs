@@ -1,4 +1,4 @@
-//! Creates and removes the replicas that exceed one step, between other work (ADR 0091).
+//! Creates, configures and removes the replicas that exceed one step, between other work (ADR 0091).
 //!
 //! The routes follow the image at once. Until its replica exists, a partition counts as being on
 //! another node, and the other replicas see a node whose metadata lags.
@@ -19,17 +19,17 @@ use crate::task::pause;
 /// What the local replicas still lack to match the image.
 #[derive(Debug, Default)]
 pub(super) struct ReplicaBacklog {
-    /// For each topic, the first partition whose replica may be missing.
-    to_create: RefCell<BTreeMap<Uuid, usize>>,
+    /// For each topic, the first partition whose replica may be missing or have old settings.
+    to_reconcile: RefCell<BTreeMap<Uuid, usize>>,
     /// Replicas of deleted topics. No route leads to them.
     to_remove: RefCell<Vec<GroupId>>,
     added: Notify,
 }
 
 impl ReplicaBacklog {
-    pub(super) fn create_later(&self, topic: Uuid, first: usize) {
-        let mut to_create = self.to_create.borrow_mut();
-        let earliest = to_create.entry(topic).or_insert(first);
+    pub(super) fn reconcile_later(&self, topic: Uuid, first: usize) {
+        let mut to_reconcile = self.to_reconcile.borrow_mut();
+        let earliest = to_reconcile.entry(topic).or_insert(first);
         *earliest = first.min(*earliest);
         self.added.notify_one();
     }
@@ -53,7 +53,7 @@ impl ReplicaBacklog {
 pub(super) async fn backlog_loop(cluster: Rc<Cluster>) {
     loop {
         cluster.backlog.added.notified().await;
-        while cluster.remove_next_replicas() || cluster.create_next_replicas() {
+        while cluster.remove_next_replicas() || cluster.reconcile_next_replicas() {
             cluster.partitions.schedule_flush();
             pause().await;
         }
@@ -87,8 +87,8 @@ impl Cluster {
     }
 
     /// Returns false if there are none.
-    fn create_next_replicas(&self) -> bool {
-        let Some((id, first)) = self.backlog.to_create.borrow_mut().pop_first() else {
+    fn reconcile_next_replicas(&self) -> bool {
+        let Some((id, first)) = self.backlog.to_reconcile.borrow_mut().pop_first() else {
             return false;
         };
         let image = self.image();
@@ -102,7 +102,7 @@ impl Cluster {
             self.reconcile_topic(view);
         }
         if end < topic.partitions.len() {
-            self.backlog.create_later(id, end);
+            self.backlog.reconcile_later(id, end);
         }
         true
     }
