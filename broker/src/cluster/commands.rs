@@ -10,6 +10,7 @@ use thalweg_metadata::controller::{Outcome, Refusal};
 use thalweg_metadata::{Controller, MetadataImage, MetadataRecord};
 use thalweg_model::{ErrorCode, TopicPartition};
 use thalweg_replica::{Acks, DiskProblem, Origin};
+use tokio::sync::OwnedMutexGuard;
 use tokio::task::spawn_blocking;
 
 use super::Cluster;
@@ -21,6 +22,12 @@ const INLINE_RECORDS_MAX: usize = 4_000;
 
 /// Turns a command into the records that carry it out.
 type Decide<'a> = Box<dyn FnOnce(&Controller<'_>) -> Vec<MetadataRecord> + 'a>;
+
+/// The exclusive right to change the metadata, and the image to decide on.
+pub(super) struct CommandTurn {
+    pub(super) image: Arc<MetadataImage>,
+    guard: OwnedMutexGuard<()>,
+}
 
 /// Why a command failed, or has an unknown outcome.
 #[derive(Debug, thiserror::Error)]
@@ -101,19 +108,8 @@ impl Cluster {
         static_configs: &StaticConfigs,
         decide: Decide<'_>,
     ) -> Result<(), CommandError> {
-        let command_guard = Arc::clone(&self.command_lock).lock_owned().await;
-        pause().await;
-        if !self.is_controller() {
-            return Err(CommandError::NotController);
-        }
-
-        // The records of previous controllers are now either committed or lost for good.
-        self.replay_metadata();
-        if self.follower.borrow().is_interrupted() {
-            return Err(CommandError::Refused("it cannot be read now".to_owned()));
-        }
-
-        let image = self.image();
+        let turn = self.begin_command().await?;
+        let image = &turn.image;
         let brokers = image.nodes().map(|node| node.id);
         let down: Vec<_> = brokers.filter(|&broker| !self.is_live(broker)).collect();
         let full: Vec<_> = self.partitions.with_shard(|shard| {
@@ -130,11 +126,37 @@ impl Cluster {
                 .collect()
         });
 
-        let controller = Controller::new(&image, self.broker, static_configs)
+        let controller = Controller::new(image, self.broker, static_configs)
             .with_native_steps(&HostSteps)
             .with_brokers_down(&down)
             .with_brokers_full(&full);
         let records = decide(&controller);
+        self.finish_command(turn, records).await
+    }
+
+    /// Waits for the earlier commands, and keeps later ones waiting.
+    pub(super) async fn begin_command(self: &Rc<Self>) -> Result<CommandTurn, CommandError> {
+        let guard = Arc::clone(&self.command_lock).lock_owned().await;
+        pause().await;
+        if !self.is_controller() {
+            return Err(CommandError::NotController);
+        }
+
+        // The records of previous controllers are now either committed or lost for good.
+        self.replay_metadata();
+        if self.follower.borrow().is_interrupted() {
+            return Err(CommandError::Refused("it cannot be read now".to_owned()));
+        }
+        let image = self.image();
+        Ok(CommandTurn { image, guard })
+    }
+
+    /// Commits a command's records, and waits for the leaders of its new partitions.
+    pub(super) async fn finish_command(
+        self: &Rc<Self>,
+        CommandTurn { image, guard }: CommandTurn,
+        records: Vec<MetadataRecord>,
+    ) -> Result<(), CommandError> {
         if records.is_empty() {
             return Ok(());
         }
@@ -144,7 +166,9 @@ impl Cluster {
         let commit_task = spawn_local(async move {
             let committed = cluster.commit_metadata(records, &image).await;
             cluster.replay_metadata();
-            drop(command_guard);
+            drop(guard);
+            // Freeing the previous image can take as long as making the new one.
+            pause().await;
             committed
         });
         match commit_task.await {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use thalweg_cluster::snapshot;
-use thalweg_metadata::controller::Outcome;
 use thalweg_model::Offset;
 use tokio::task::spawn_blocking;
 
@@ -159,28 +158,20 @@ async fn trim(cluster: &Rc<Cluster>, too_large_at: &mut Option<Offset>) -> Optio
     {
         let confirmed_image = cluster.image();
         confirm_all(cluster, Offset::ZERO).await?;
-        let image = cluster.image();
-        let prepared = spawn_blocking(move || (snapshot::of(&image), image));
-        let (mut records, image) = prepared.await.ok()?;
-        cluster.command(|controller| {
-            // A cluster whose metadata changes all the time needs its snapshots most.
-            if !Arc::ptr_eq(&image, &cluster.image()) {
-                records = snapshot::of(controller.image());
-            }
-            if records.len() > RECORDS_MAX {
-                tracing::warn!(
-                    "the metadata log is not trimmed: a snapshot would exceed {RECORDS_MAX} records"
-                );
-                *too_large_at = Some(applied);
-                records.clear();
-            }
-            if controller.image().quorum() != confirmed_image.quorum() {
-                records.clear();
-            }
-            Outcome { records, reply: () }
-        })
-        .await
-        .ok()?;
+        let turn = cluster.begin_command().await.ok()?;
+        if turn.image.quorum() != confirmed_image.quorum() {
+            return None;
+        }
+        let image = Arc::clone(&turn.image);
+        let build = move || Some(snapshot::of(&image)).filter(|it| it.len() <= RECORDS_MAX);
+        let Some(records) = spawn_blocking(build).await.ok()? else {
+            tracing::warn!(
+                "the metadata log is not trimmed: a snapshot would exceed {RECORDS_MAX} records"
+            );
+            *too_large_at = Some(applied);
+            return None;
+        };
+        cluster.finish_command(turn, records).await.ok()?;
     }
 
     Some(())
