@@ -197,13 +197,15 @@ impl Coordinators {
 
 impl Instances<GroupShard> {
     /// Counts the groups of the loaded coordinators by state.
-    pub(crate) fn by_state(&self) -> Vec<(&'static str, usize)> {
+    pub(crate) async fn by_state(&self) -> Vec<(&'static str, usize)> {
         let mut counts = BTreeMap::new();
-        self.each(|shard| {
-            for group in shard.list(&GroupFilter::default()) {
+        for partition in self.ready() {
+            let groups = self.call(partition, |shard| shard.list(&GroupFilter::default()));
+            for group in groups.into_iter().flatten() {
                 *counts.entry(group.state.name()).or_default() += 1;
             }
-        });
+            pause().await;
+        }
         counts.into_iter().collect()
     }
 }

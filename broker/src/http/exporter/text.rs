@@ -17,6 +17,7 @@ use crate::metrics::process::{Process, Volume, own_thread_cpu};
 use crate::metrics::{CloseCategory, Metrics, Transfers};
 use crate::scheduler::stalls::Stall;
 use crate::scheduler::turns::longest_stalls;
+use crate::task::pause;
 use crate::tiered::TierTotals;
 
 /// The values that are read at scrape time rather than counted.
@@ -59,7 +60,18 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    fn collect(exporter: &Exporter) -> Self {
+    async fn collect(exporter: &Exporter) -> Self {
+        // Each of these visits all groups or all partitions.
+        let groups = exporter.coordinators.groups().by_state().await;
+        let problems = exporter.cluster.problem_counts();
+        pause().await;
+        let tiered = exporter.tiered.tier_totals();
+        pause().await;
+        let compaction_due_bytes = exporter
+            .partitions
+            .compaction_due_bytes(exporter.clock.now());
+        pause().await;
+
         let now = exporter.clock.now();
         let since_start = i64::try_from(now.tick.0 / 1_000).unwrap_or(i64::MAX);
         let threads = exporter.network.threads().all();
@@ -84,8 +96,8 @@ impl Snapshot {
             shard: exporter.partitions.gauges(),
             cached_acknowledgements: exporter.partitions.cached_acknowledgements(),
             compaction: exporter.partitions.compaction_totals(),
-            compaction_due_bytes: exporter.partitions.compaction_due_bytes(now),
-            tiered: exporter.tiered.tier_totals(),
+            compaction_due_bytes,
+            tiered,
             edge: exporter.edges.forwarded(None),
             edge_contacts_ms: exporter.edges.contacts_ms(),
             links: exporter.links.stats(),
@@ -93,18 +105,18 @@ impl Snapshot {
             telemetry_dropped: exporter.telemetry.dropped(),
             large_requests_bytes: exporter.network.request_bytes(),
             fetch_sessions: exporter.kafka.fetch_session_count(),
-            problems: exporter.cluster.problem_counts(),
+            problems,
             balancer: exporter.cluster.balancer_status().unwrap_or_default(),
             resources: Resources::collect(exporter),
             topics: exporter.cluster.image().topics().len(),
-            groups: exporter.coordinators.groups().by_state(),
+            groups,
         }
     }
 }
 
 /// The whole page.
 pub(in crate::http) async fn write(exporter: &Rc<Exporter>, body: &mut Body) -> io::Result<()> {
-    let mut page = fill(&exporter.metrics, &Snapshot::collect(exporter));
+    let mut page = fill(&exporter.metrics, &Snapshot::collect(exporter).await);
     kafka::write(exporter, &mut page, body).await
 }
 

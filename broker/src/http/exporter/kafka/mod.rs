@@ -33,7 +33,7 @@ pub(super) async fn write(
     node_wide(exporter, page, &Process::read());
     quorum::write(exporter, page);
     pause().await;
-    topics(exporter, page);
+    topics(exporter, page).await;
     let partitions = PartitionSamples::collect(exporter).await;
     replicas(page, &partitions);
     if exporter.cluster.is_controller() {
@@ -152,7 +152,7 @@ fn request_times(exporter: &Exporter, page: &mut Exposition) {
 }
 
 /// Writes the total traffic, and that of each topic that had any.
-fn topics(exporter: &Exporter, page: &mut Exposition) {
+async fn topics(exporter: &Exporter, page: &mut Exposition) {
     let routes: Vec<_> = {
         let image = exporter.cluster.image();
         let routes = image.topics();
@@ -166,6 +166,7 @@ fn topics(exporter: &Exporter, page: &mut Exposition) {
         page.single(*family, total);
         for route in &routes {
             page.sample(&[&route.name], value(&route.traffic));
+            pause().await;
         }
     }
 }
