@@ -19,6 +19,7 @@ use super::client::Client;
 use super::dispatch::{handle_locally, receive};
 use super::{KafkaApi, throttle_field};
 use crate::net::piece::Piece;
+use crate::scheduler::turns::attribute_to;
 use crate::security::Authentication;
 
 /// Forwards a request to the controller.
@@ -87,6 +88,7 @@ pub(crate) fn serve(kafka: Rc<KafkaApi>, forward: Forward) -> Pin<Box<dyn Future
         ));
         let frame = BytesMut::from(forward.frame);
         let (_, call) = receive(&kafka, &peer, frame.into());
+        let call = call.inspect(|call| attribute_to(call.header.key.spec().name));
         let outcome = match call.map(handle_locally) {
             Ok(Reply::Now(outcome)) | Err(outcome) => outcome,
             Ok(Reply::Later(outcome) | Reply::Ordering(_, outcome)) => outcome.await,

@@ -2,19 +2,22 @@
 
 use std::thread;
 
-use thalweg_model::batch::StoredBatch;
+use thalweg_model::batch::{ProducerStamp, StoredBatch};
 use thalweg_model::compression::Compression;
+use thalweg_model::{ProducerEpoch, ProducerId};
 use thalweg_wire::Str;
+use thalweg_wire::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use thalweg_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use thalweg_wire::messages::create_topics_request::CreatableTopic;
 use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 use thalweg_wire::messages::{
-    ConsumerGroupHeartbeatRequest, CreatePartitionsRequest, CreateTopicsRequest,
-    DeleteTopicsRequest, DescribeConfigsRequest, FindCoordinatorRequest, ProduceRequest,
+    AlterConfigsRequest, ConsumerGroupHeartbeatRequest, CreatePartitionsRequest,
+    CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest, FindCoordinatorRequest,
+    ProduceRequest,
 };
 
 use crate::harness::{
-    Broker, batch, eventually, fetch_request, produce_request, topic_produce_data,
+    Broker, Client, batch, eventually, fetch_request, produce_request, topic_produce_data,
 };
 use crate::metrics::{ANY_PORT, MetricsPage};
 use crate::trio::{COMBINED, TestCluster, create};
@@ -24,6 +27,7 @@ use crate::views::create_view;
 const TOPICS: usize = 250;
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
+const MESSAGE_TOO_LARGE: i16 = 10;
 
 /// The elections and the timeouts of heartbeats on all nodes.
 pub(crate) fn disturbances(cluster: &TestCluster) -> [u64; 2] {
@@ -228,7 +232,6 @@ fn busy_clients_cause_no_election_and_no_duplicate() {
 
 #[test]
 fn a_changed_default_reaches_the_last_of_many_topics() {
-    const MESSAGE_TOO_LARGE: i16 = 10;
     let dir = tempfile::tempdir().unwrap();
     let broker = Broker::start(dir.path());
     create_topics(&broker, TOPICS, 1);
@@ -296,4 +299,98 @@ fn a_topic_of_several_steps_is_created_and_deleted_completely() {
     assert!(deleted.iter().all(|it| it.error_code == 0), "{deleted:?}");
     assert!(eventually(|| replicas() == before));
     assert!(broker.terminate().success());
+}
+
+#[test]
+fn a_request_that_configures_many_topics_applies_to_each() {
+    const INVALID_REQUEST: i16 = 42;
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(dir.path());
+    create_topics(&broker, TOPICS, 1);
+    let mut client = broker.connect();
+    let resource = |number| AlterConfigsResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: Str::from(format!("many.{:03}", number % TOPICS)),
+        configs: vec![AlterableConfig {
+            name: Str::from("max.message.bytes"),
+            value: Some(Str::from("500")),
+        }],
+    };
+    // The second request names the first topic again at its end.
+    for (count, refused) in [(TOPICS, vec![]), (TOPICS + 1, vec![0, TOPICS])] {
+        let request = AlterConfigsRequest {
+            resources: (0..count).map(resource).collect(),
+            validate_only: false,
+        };
+        let responses = client.call(&request, 2).unwrap().responses;
+        let code = |at| {
+            if refused.contains(&at) {
+                INVALID_REQUEST
+            } else {
+                0
+            }
+        };
+        assert_eq!(
+            Vec::from_iter(
+                responses
+                    .into_iter()
+                    .map(|it| (it.resource_name, it.error_code))
+            ),
+            Vec::from_iter((0..count).map(|at| (resource(at).resource_name, code(at))))
+        );
+        for topic in &request.resources {
+            let written = client.produce(&topic.resource_name, 0, batch(&[vec![0; 600]], None));
+            assert_eq!(written.unwrap().0, MESSAGE_TOO_LARGE);
+        }
+    }
+}
+
+#[test]
+fn a_replicated_topic_of_several_steps_can_be_created_again_at_once() {
+    const PARTITIONS: i32 = 300;
+    let cluster = TestCluster::start_roles(&[COMBINED; 3]);
+    let mut clients = [0, 1, 2].map(|node| cluster.node(node).connect());
+    let create = CreateTopicsRequest {
+        topics: vec![CreatableTopic {
+            name: Str::from("wide"),
+            num_partitions: PARTITIONS,
+            replication_factor: 3,
+            ..CreatableTopic::default()
+        }],
+        timeout_ms: 60_000,
+        ..CreateTopicsRequest::default()
+    };
+    let delete = DeleteTopicsRequest {
+        topic_names: vec![Str::from("wide")],
+        timeout_ms: 60_000,
+        ..DeleteTopicsRequest::default()
+    };
+    for round in 0..2 {
+        assert_eq!(clients[0].call(&create, 7).unwrap().topics[0].error_code, 0);
+        let stamp = ProducerStamp {
+            id: ProducerId(clients[0].init_producer_id().unwrap()),
+            epoch: ProducerEpoch(0),
+            base_sequence: 0,
+        };
+        let records = batch(&[vec![round]], Some(stamp));
+        for partition in [PARTITIONS - 1, 256, 255, 0] {
+            let stored = |client: &mut Client| {
+                let written = client.produce("wide", partition, records.clone()).unwrap();
+                client
+                    .read_all("wide", partition)
+                    .ok()
+                    .filter(|_| written.0 == 0)
+            };
+            let mut found = None;
+            assert!(eventually(|| {
+                found = clients.iter_mut().find_map(stored);
+                found.is_some()
+            }));
+            assert_eq!(found.unwrap(), [(0, vec![round])]);
+        }
+        assert_eq!(
+            clients[0].call(&delete, 5).unwrap().responses[0].error_code,
+            0
+        );
+    }
 }

@@ -23,6 +23,9 @@ use crate::random::random_uuid;
 pub(in crate::kafka::api) const API: Api =
     Api::new(ApiKey::CreateAcls, 1, 3, handle).for_controller();
 
+/// So many ACLs of a request take effect together. Kafka refuses a request with more.
+const ATOMIC_ACLS_MAX: usize = 10_000;
+
 fn handle(call: Call) -> Reply {
     call.respond_later(serve)
 }
@@ -40,7 +43,15 @@ async fn serve(request: CreateAclsRequest, caller: Caller) -> CreateAclsResponse
         return respond(vec![refused; request.creations.len()]);
     }
 
-    let parsed: Vec<_> = request.creations.iter().map(parse_acl).collect();
+    let mut results = Vec::with_capacity(request.creations.len());
+    for creations in request.creations.chunks(ATOMIC_ACLS_MAX) {
+        results.extend(create(creations, &caller).await);
+    }
+    respond(results)
+}
+
+async fn create(creations: &[AclCreation], caller: &Caller) -> Vec<AclCreationResult> {
+    let parsed: Vec<_> = creations.iter().map(parse_acl).collect();
     let valid: Vec<Acl> = parsed.iter().flatten().cloned().collect();
     let created = caller
         .kafka
@@ -61,7 +72,7 @@ async fn serve(request: CreateAclsRequest, caller: Caller) -> CreateAclsResponse
             error_message,
         }
     });
-    respond(results.collect())
+    results.collect()
 }
 
 fn parse_acl(creation: &AclCreation) -> Result<Acl, Refusal> {

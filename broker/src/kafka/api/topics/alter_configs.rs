@@ -4,7 +4,7 @@
 //! Behaviour: each resource is changed or refused by itself.
 //! Not done: as in Kafka, this request cannot change log levels.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_metadata::Controller;
 use thalweg_metadata::config::StaticConfigs;
@@ -23,6 +23,7 @@ use crate::kafka::api::Api;
 use crate::kafka::api::permission::Rights;
 use crate::kafka::api::telemetry::subscriptions::check_patterns;
 use crate::kafka::call::{Call, Caller, Reply};
+use crate::limits::TOPICS_PER_STEP;
 
 pub(in crate::kafka::api) const API: Api =
     Api::new(ApiKey::AlterConfigs, 0, 2, handle).for_controller();
@@ -64,8 +65,27 @@ fn update(resource: &AlterConfigsResource) -> ResourceUpdate {
     }
 }
 
-/// Alters configs. If the commit fails, every resource gets that error.
+/// Alters configs, in several changes of the metadata if there are many resources.
 pub(super) async fn alter(command: AlterConfigs, caller: &Caller) -> Vec<AlteredResource> {
+    // The controller refuses a repeated resource only within one command.
+    let distinct =
+        BTreeSet::from_iter(command.resources.iter().map(|it| (it.kind, &it.name))).len();
+    if distinct < command.resources.len() {
+        return alter_at_once(command, caller).await;
+    }
+    let mut replies = Vec::with_capacity(distinct);
+    for resources in command.resources.chunks(TOPICS_PER_STEP) {
+        let slice = AlterConfigs {
+            resources: resources.to_vec(),
+            validate_only: command.validate_only,
+        };
+        replies.extend(alter_at_once(slice, caller).await);
+    }
+    replies
+}
+
+/// If the commit fails, every resource gets that error.
+async fn alter_at_once(command: AlterConfigs, caller: &Caller) -> Vec<AlteredResource> {
     let others = other_brokers::static_configs(&caller.kafka, &command).await;
     let rights = caller.rights();
     let mut steps = Vec::with_capacity(command.resources.len());
