@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_model::{BrokerId, TopicPartition};
 
 use crate::bucket::is_volatile;
@@ -99,6 +100,19 @@ impl World {
         }
 
         Ok(())
+    }
+
+    /// Waits until the voters that the metadata names can vote. One that has lost its disk is a
+    /// learner for as long as the new disk counts as slow.
+    pub(crate) fn await_complete_quorum(&mut self) -> Result<(), Violation> {
+        self.run_until_none(
+            self.schedule.now().0 + SETTLE_US,
+            "the metadata quorum has all its voters when all is healed",
+            |world| {
+                let is_incomplete = world.nodes.len() > 1 && !world.has_complete_quorum();
+                Vec::from_iter(is_incomplete.then_some(METADATA_PARTITION))
+            },
+        )
     }
 
     fn await_reassignments(&mut self, deadline_us: u64) -> Result<(), Violation> {

@@ -56,6 +56,7 @@ impl World {
         let Some(&id) = chosen.filter(|_| !self.swarm.racks.is_empty()) else {
             return Ok(());
         };
+        self.await_complete_quorum()?;
         let rack = self.rack_of(id);
         let mut partitions = self.catalog.partitions();
         partitions.retain(|&partition| self.survives(partition, &rack));
