@@ -32,8 +32,9 @@ pub use self::ways_out::{QuorumWait, Remedy, named, offline_remedies, stored_par
 use crate::rollback::{Guard, STATUS_INTERVAL_MS, Status, StoredHistory};
 use crate::{Follower, metadata_log, sole_voter};
 
-/// Terms that a replica skips when it starts without another voter: more than the elections that it
-/// may have forgotten, and few enough for half a million such starts in a 31-bit leader epoch.
+/// Terms that a replica skips when it starts without another voter and its clock is wrong: more than
+/// the elections that it may have forgotten, and few enough for half a million such starts in a 31-bit
+/// leader epoch.
 const SKIPPED_TERMS: Range<u64> = 100..4_196;
 
 /// What a node knows when its process starts.

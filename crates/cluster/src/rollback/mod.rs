@@ -349,8 +349,8 @@ impl Guard {
         self.skipped_terms = count;
     }
 
-    /// Makes terms follow the wall clock, on which the nodes have to agree. Skipped terms end there,
-    /// and a start after which all volumes may be reverted continues there.
+    /// Makes terms follow the wall clock, on which the nodes have to agree. A replica continues in
+    /// the clock's term if it bypasses a node, or if all volumes may have been reverted.
     #[doc(hidden)]
     pub fn follow_clock(&mut self) {
         self.follows_clock = true;
@@ -743,11 +743,10 @@ impl Guard {
     }
 
     fn term_after_skip(&self, known: Term, now: Timestamp) -> Term {
-        let skipped = Term(known.0 + self.skipped_terms);
         if self.follows_clock {
-            skipped.min(term_after_restore(known, now))
+            terms::term_after_bypass(known, self.skipped_terms, now)
         } else {
-            skipped
+            Term(known.0 + self.skipped_terms)
         }
     }
 

@@ -50,6 +50,14 @@ pub fn term_after_restore(stored: Term, now: Timestamp) -> Term {
     term_after(stored, &RESTORE_GAP, now)
 }
 
+/// The term of a replica that votes without an absent node. It may have been reverted unnoticed, and
+/// the absent node must then lose elections against the new history. Only the clock can order the two
+/// histories. Without one, `random` terms are skipped, so that they at least share no term.
+pub(super) fn term_after_bypass(known: Term, random: u64, now: Timestamp) -> Term {
+    let skipped = Term(known.0 + random).min(term_after_restore(known, now));
+    skipped.max(term_of_clock(now))
+}
+
 /// The term of an unclean election, above those that the absent replicas may have reached.
 #[must_use]
 pub fn term_of_election(known: Term, now: Timestamp) -> Term {
@@ -84,6 +92,19 @@ mod tests {
     fn a_second_restore_of_one_backup_gets_a_higher_term() {
         assert_eq!(term_after_restore(Term(4), at(500_000)), Term(500_000));
         assert_eq!(term_after_restore(Term(4), at(500_060)), Term(500_060));
+    }
+
+    #[test]
+    fn a_later_bypass_gets_a_higher_term_whatever_its_random_number() {
+        for (known, random, now, expected) in [
+            (3, 4_000, at(500_000), 500_000),
+            (3, 100, at(500_010), 500_010),
+            (500_010, 100, at(500_011), 500_013),
+            (3, 100, Timestamp(0), 103),
+            (900_000, 100, at(500_000), 900_100),
+        ] {
+            assert_eq!(term_after_bypass(Term(known), random, now), Term(expected));
+        }
     }
 
     #[test]
