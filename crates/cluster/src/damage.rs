@@ -6,6 +6,7 @@ use thalweg_model::{Now, ReplicaId, Term, TopicPartition};
 use thalweg_replica::{LogEnd, OpenError, Shard, ShardConfig};
 
 use crate::Follower;
+use crate::local_replicas::is_assigned;
 use crate::message::{Corrupt, Damaged, DamagedReplica};
 use crate::metadata_log::METADATA_PARTITION;
 
@@ -44,10 +45,9 @@ pub fn report<D: Disk>(
         .damaged()
         .map(|candidate| (candidate.partition, candidate.replica));
     for (id, replica) in damaged.collect::<Vec<_>>() {
-        let partition = image.partition(id).filter(|partition| {
-            let mut replicas = partition.replicas.iter();
-            replicas.any(|candidate| candidate.id == replica && !image.is_lost(candidate))
-        });
+        let partition = image
+            .partition(id)
+            .filter(|_| is_assigned(image, follower.node(), (id, replica)));
         let Some(partition) = partition else {
             // A replica that an unclean election has discarded may still have to be salvaged.
             let election = image.partition(id).and_then(|partition| partition.unclean);
@@ -78,9 +78,9 @@ pub fn term_if_replaceable(
     mut replicas: impl Iterator<Item = ReplicaId>,
     ends: &[LogEnd],
 ) -> Option<Term> {
-    let leader = ends
-        .iter()
-        .find(|end| end.leads && !end.is_corrupt && end.term >= own.term)?;
+    // If `own` is from a discarded history, the leader may have the same id.
+    let mut others = ends.iter().filter(|end| end.replica != own.replica);
+    let leader = others.find(|end| end.leads && !end.is_corrupt && end.term >= own.term)?;
     let is_complete = |end: &LogEnd| !end.is_restrained && end.votes() && end.last >= own.last;
 
     let is_covered =
@@ -107,4 +107,24 @@ pub fn replacement(
         replica: DamagedReplica::from((id, own.replica)),
         term: term.0,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_corrupt_replica_does_not_get_a_leader_with_its_id_replaced() {
+        let ids = [1, 2].map(ReplicaId);
+        let end = |replica, leads| LogEnd {
+            replica,
+            leads,
+            voters: ids.into(),
+            ..LogEnd::default()
+        };
+        let term =
+            |ends: &[LogEnd]| term_if_replaceable(&end(ids[0], false), ids.into_iter(), ends);
+        assert_eq!(term(&[end(ids[1], true)]), Some(Term(0)));
+        assert_eq!(term(&[end(ids[0], true), end(ids[1], false)]), None);
+    }
 }

@@ -103,6 +103,10 @@ impl Follower {
         }
     }
 
+    pub(crate) fn node(&self) -> BrokerId {
+        self.node
+    }
+
     /// The newest image.
     #[must_use]
     pub fn image(&self) -> &MetadataImage {

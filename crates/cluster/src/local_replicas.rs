@@ -132,7 +132,11 @@ pub fn reconcile_slice<D: Disk>(
         let known = shard.local_replica(id);
         let mut replicas = partition.replicas.iter();
         let own = replicas.find(|candidate| match known {
-            Some((_, known)) => candidate.id == known && !candidate.is_marked_lost(),
+            Some((_, known)) => {
+                candidate.id == known
+                    && is_on(candidate, (node, directories))
+                    && !candidate.is_marked_lost()
+            }
             None => {
                 let is_usable = directories.contains(&candidate.directory)
                     && !shard.is_damaged(id, candidate.id);
@@ -171,8 +175,8 @@ pub fn reconcile_slice<D: Disk>(
                     .iter()
                     .any(|candidate| candidate.id == known)
                 {
-                    // It was dropped because of damage, but may hold records that no other replica
-                    // can read.
+                    // It was dropped because of damage, or is from a discarded history. It may hold
+                    // records that no other replica can read.
                     shard.preserve(group);
                 }
                 bequeath(shard, (group, known), (node, directories), partition);
@@ -185,6 +189,27 @@ pub fn reconcile_slice<D: Disk>(
         held.places.push(location);
     }
     held
+}
+
+/// Whether the metadata places a replica on this node. Its id does not show that: a node that was
+/// given up may have the same id from metadata that has been discarded.
+pub(crate) fn is_on(replica: &Replica, (node, directories): (BrokerId, &[Uuid])) -> bool {
+    replica.broker == node || directories.contains(&replica.directory)
+}
+
+pub(crate) fn directories_of(image: &MetadataImage, node: BrokerId) -> &[Uuid] {
+    image.broker(node).map_or(&[], |broker| &broker.directories)
+}
+
+/// Whether a partition counts on the replica that a node has under this id.
+pub(crate) fn is_assigned(
+    image: &MetadataImage,
+    node: BrokerId,
+    (id, own): (TopicPartition, ReplicaId),
+) -> bool {
+    let directories = directories_of(image, node);
+    let mut replicas = image.partition(id).into_iter().flat_map(|it| &it.replicas);
+    replicas.any(|it| it.id == own && is_on(it, (node, directories)) && !image.is_lost(it))
 }
 
 /// Decides what becomes of the log of a replica that an unclean election has discarded.
@@ -362,8 +387,8 @@ mod tests {
 
     use super::*;
 
-    const NODE: BrokerId = BrokerId(1);
     const DIRECTORY: Uuid = Uuid::from_bytes([9; 16]);
+    const LOCAL_NODE: (BrokerId, &[Uuid]) = (BrokerId(1), &[DIRECTORY]);
     const NOW: Now = Now {
         tick: Tick(0),
         wall: Timestamp(0),
@@ -378,6 +403,13 @@ mod tests {
             manifest_bytes_min: MANIFEST_BYTES_MIN,
         };
         Shard::open(SimDisk::new(1), config, NOW).unwrap()
+    }
+
+    fn settings() -> LogSettings {
+        LogSettings {
+            config: LogConfig::default(),
+            min_insync_replicas: 1,
+        }
     }
 
     /// A topic with one replica of each partition, on these brokers.
@@ -410,12 +442,7 @@ mod tests {
         topic: &TopicImage,
         mut slice: Slice,
     ) -> (Vec<usize>, Option<usize>) {
-        let settings = LogSettings {
-            config: LogConfig::default(),
-            min_insync_replicas: 1,
-        };
-        let local_node = (NODE, &[DIRECTORY][..]);
-        let held = reconcile_slice(shard, local_node, topic, &mut slice, &settings, NOW);
+        let held = reconcile_slice(shard, LOCAL_NODE, topic, &mut slice, &settings(), NOW);
         assert_eq!(held.places.len(), slice.partitions.len());
         assert!(held.obsolete.is_empty());
         let places = slice.partitions.zip(held.places);
@@ -434,6 +461,20 @@ mod tests {
         assert_eq!(step(0..7, 0), ((vec![0, 2], Some(4)), 2));
         assert_eq!(step(4..6, 2), ((vec![4, 5], None), 4));
         assert_eq!(step(0..7, 1), ((vec![0, 2, 4, 5, 6], None), 5));
+    }
+
+    #[test]
+    fn a_replica_whose_id_belongs_to_another_node_is_obsolete() {
+        let (mut shard, mut topic) = (shard(), topic("t", &[1]));
+        let here = reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW);
+        let mut partition = topic.partitions[0].clone();
+        partition.replicas[0].broker = BrokerId(2);
+        partition.replicas[0].directory = Uuid::from_bytes([8; 16]);
+        topic.partitions = [partition].into_iter().collect();
+
+        let held = reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW);
+        assert_eq!(held.places[0].local_group(), None);
+        assert_eq!(held.obsolete, [here.places[0].local_group().unwrap()]);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use thalweg_replica::{Conflicts, Shard};
 
 use super::{Action, ClusterView, Notice, Recovery};
 use crate::Follower;
+use crate::local_replicas::is_assigned;
 use crate::message::{Damaged, DamagedReplica};
 use crate::metadata_log::{self, METADATA_PARTITION};
 use crate::reassignment::Obsolete;
@@ -78,11 +79,9 @@ impl Recovery {
             return Some(Action::Rejoin(cause.to_owned()));
         }
 
-        let due = overruled.into_iter().filter(|&(id, own)| {
-            let mut replicas = image.partition(id).into_iter().flat_map(|it| &it.replicas);
-            replicas.any(|replica| replica.id == own && !image.is_lost(replica))
-                && led.contains(&id)
-        });
+        let due = overruled
+            .into_iter()
+            .filter(|&(id, own)| is_assigned(image, self.node, (id, own)) && led.contains(&id));
         let replicas: Vec<_> = due.take(PARTITIONS_MAX).map(DamagedReplica::from).collect();
         (!replicas.is_empty()).then_some(Action::ReplaceOverruled(Damaged { replicas }))
     }

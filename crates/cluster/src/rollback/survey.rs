@@ -10,6 +10,7 @@ use thalweg_metadata::image::FOUNDING_REPLICA;
 use thalweg_model::{BrokerId, LogIndex, ReplicaId, Term, TopicPartition};
 use thalweg_replica::{LogEnd, Shard};
 
+use crate::local_replicas::{directories_of, is_on};
 use crate::metadata_log::{METADATA_PARTITION, node_of};
 
 /// What a node has of one partition.
@@ -63,7 +64,9 @@ impl<'a> Survey<'a> {
             metadata_nodes(shard, group, &own, &ends)
         } else if let Some(image) = image {
             let replicas = &image.partition(partition)?.replicas;
-            replicas.iter().find(|member| member.id == own.replica)?;
+            let local_node = (node, directories_of(image, node));
+            let mut here = replicas.iter().filter(|member| is_on(member, local_node));
+            here.find(|member| member.id == own.replica)?;
             ends.retain(|(_, end)| replicas.iter().any(|member| member.id == end.replica));
 
             let surviving = replicas.iter().filter(|member| !image.is_lost(member));

@@ -164,7 +164,10 @@ fn pass_over_restored<D: Disk>(
         .zip(ends)
         .filter_map(|(&node, (_, end))| Some((node, end.as_mut()?)));
     let mut candidates: Vec<_> = open.collect();
-    candidates.retain(|(_, end)| partition.replicas.iter().any(|it| it.id == end.replica));
+    candidates.retain(|(node, end)| {
+        let mut replicas = partition.replicas.iter();
+        replicas.any(|it| it.id == end.replica && it.broker == node.survivor.node)
+    });
     candidates.sort_by_key(|(_, end)| end.last);
 
     while let Some((newest, end)) = candidates.pop() {

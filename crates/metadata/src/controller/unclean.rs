@@ -13,6 +13,10 @@ use crate::record::{
 /// knows of.
 const TERM_GAP: u64 = 10_000;
 
+/// The ids of an election's new replicas begin at this multiple of its term. Metadata that was lost or
+/// discarded may have assigned the next ids, and the replicas that have them can return.
+const IDS_PER_TERM: u64 = 1_000;
+
 /// The leader chosen for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UncleanChoice {
@@ -63,7 +67,20 @@ impl Controller<'_> {
         before: &PartitionImage,
         term_after: &dyn Fn(Term) -> Term,
     ) -> Option<[MetadataRecord; 3]> {
-        let mut next = choice.next_replica;
+        let known_terms = [
+            before.sole_voter.map(|entry| entry.term),
+            before.unclean.map(|entry| entry.term),
+        ];
+        let term = known_terms
+            .into_iter()
+            .flatten()
+            .fold(choice.term, Term::max);
+        let term = term_after(term);
+        // A term is also a 32-bit leader epoch, and must leave room for later elections.
+        i32::try_from(term.0.checked_add(TERM_GAP)?).ok()?;
+
+        let first_new = choice.next_replica.max(ReplicaId(term.0 * IDS_PER_TERM));
+        let mut next = first_new;
         let mut new_replica = |broker| {
             next.0 += 1;
             self.replica_on(broker, ReplicaId(next.0 - 1))
@@ -91,17 +108,6 @@ impl Controller<'_> {
         };
         let wanted: Vec<Replica> = brokers.into_iter().map(replica_for).collect();
         let leaving = Vec::from_iter((!wanted.contains(&leader)).then_some(leader));
-        let known_terms = [
-            before.sole_voter.map(|entry| entry.term),
-            before.unclean.map(|entry| entry.term),
-        ];
-        let term = known_terms
-            .into_iter()
-            .flatten()
-            .fold(choice.term, Term::max);
-        let term = term_after(term);
-        // A term is also a 32-bit leader epoch, and must leave room for later elections.
-        i32::try_from(term.0.checked_add(TERM_GAP)?).ok()?;
 
         let TopicPartition { topic, partition } = choice.partition;
         let number = before.moves.as_ref().map_or(0, |moves| moves.number) + 1;
@@ -126,7 +132,7 @@ impl Controller<'_> {
                 partition,
                 replica: leader.id,
                 term,
-                first_new: choice.next_replica,
+                first_new,
             }),
         ])
     }
