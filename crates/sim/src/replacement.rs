@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use thalweg_cluster::reassignment::OBSOLETE_GRACE_MS;
 use thalweg_log::disk::SimDisk;
 use thalweg_log::journal::JournalOptions;
 use thalweg_log::{GroupId, LogConfig};
@@ -59,37 +60,7 @@ struct Cluster {
 /// # Errors
 /// The first violated invariant.
 pub fn replace_replicas(seed: u64) -> Result<(), Violation> {
-    let mut random = Random::new(seed);
-    let mut cluster = Cluster {
-        throttle: u64::from(BATCH_BYTES) * random.between(1, 4),
-        random,
-        now: Now {
-            tick: Tick(0),
-            wall: Timestamp(1_000_000),
-        },
-        shards: BTreeMap::new(),
-        network: VecDeque::new(),
-        replicas: Vec::new(),
-        load_percent: 0,
-        acknowledged: 0,
-        backlog: 0,
-    };
-
-    for node in NODES {
-        cluster.start_empty(node)?;
-    }
-
-    cluster.assign(&NODES[..1]);
-    cluster.run_until("a leader", |cluster| cluster.leader().is_some())?;
-    for batch in 0..cluster.random.between(8, 20) {
-        cluster.produce(BATCH_BYTES);
-        cluster.run_until("an acknowledgement", |cluster| cluster.acknowledged > batch)?;
-    }
-
-    cluster.load_percent = cluster.random.below(3);
-    cluster.assign(&NODES[1..]);
-    cluster.run_until("a full ISR", Cluster::is_isr_full)?;
-
+    let mut cluster = Cluster::with_three_replicas(seed)?;
     let mut order = NODES;
     order.rotate_left(usize::try_from(seed % 3).unwrap_or_default());
     for node in order {
@@ -114,6 +85,31 @@ pub fn replace_replicas(seed: u64) -> Result<(), Violation> {
     })
 }
 
+/// Replaces a damaged follower of an idle partition. Its node keeps running, so neither a lost
+/// connection nor any lag shows that the old replica is gone.
+///
+/// # Errors
+/// The first violated invariant.
+pub fn replace_idle_follower(seed: u64) -> Result<(), Violation> {
+    let mut cluster = Cluster::with_three_replicas(seed)?;
+    cluster.load_percent = 0;
+    cluster.pause()?;
+
+    let node = NODES[2];
+    let successor = cluster.next_replica(node);
+    cluster.announce_target();
+    (0..OBSOLETE_GRACE_MS / STEP_MS).try_for_each(|_| cluster.step())?;
+    cluster.remove_replica(node);
+    cluster.step()?;
+    cluster.pause()?;
+
+    cluster.create_replica(successor, node);
+    cluster.announce_target();
+    cluster.run_until("the new replica in a full ISR", |cluster| {
+        cluster.is_isr_full() && cluster.isr().contains(&successor)
+    })
+}
+
 fn spec(
     partition: TopicPartition,
     replica: ReplicaId,
@@ -131,6 +127,40 @@ fn spec(
 }
 
 impl Cluster {
+    fn with_three_replicas(seed: u64) -> Result<Self, Violation> {
+        let mut random = Random::new(seed);
+        let mut cluster = Self {
+            throttle: u64::from(BATCH_BYTES) * random.between(1, 4),
+            random,
+            now: Now {
+                tick: Tick(0),
+                wall: Timestamp(1_000_000),
+            },
+            shards: BTreeMap::new(),
+            network: VecDeque::new(),
+            replicas: Vec::new(),
+            load_percent: 0,
+            acknowledged: 0,
+            backlog: 0,
+        };
+
+        for node in NODES {
+            cluster.start_empty(node)?;
+        }
+
+        cluster.assign(&NODES[..1]);
+        cluster.run_until("a leader", |cluster| cluster.leader().is_some())?;
+        for batch in 0..cluster.random.between(8, 20) {
+            cluster.produce(BATCH_BYTES);
+            cluster.run_until("an acknowledgement", |cluster| cluster.acknowledged > batch)?;
+        }
+
+        cluster.load_percent = cluster.random.below(3);
+        cluster.assign(&NODES[1..]);
+        cluster.run_until("a full ISR", Self::is_isr_full)?;
+        Ok(cluster)
+    }
+
     fn start_empty(&mut self, node: BrokerId) -> Result<(), Violation> {
         let seed = self.random.roll();
         let config = ShardConfig {
@@ -177,14 +207,33 @@ impl Cluster {
 
     /// Gives these nodes new replicas.
     fn assign(&mut self, nodes: &[BrokerId]) {
-        self.backlog = self.acknowledged;
         for &node in nodes {
-            let id = ReplicaId(self.replicas.last().map_or(1, |(last, _)| last.0 + 1));
-            self.replicas.push((id, node));
-            let shard = self.shards.get_mut(&node).expect("it was started");
-            let group = shard.add(spec(PARTITION, id, self.replicas[..1].to_vec()), self.now);
-            shard.set_throttled(group, true);
+            let id = self.next_replica(node);
+            self.create_replica(id, node);
         }
+        self.announce_target();
+    }
+
+    fn next_replica(&mut self, node: BrokerId) -> ReplicaId {
+        self.backlog = self.acknowledged;
+        let id = ReplicaId(self.replicas.last().map_or(1, |(last, _)| last.0 + 1));
+        self.replicas.push((id, node));
+        id
+    }
+
+    fn create_replica(&mut self, id: ReplicaId, node: BrokerId) {
+        let shard = self.shards.get_mut(&node).expect("it was started");
+        let group = shard.add(spec(PARTITION, id, self.replicas[..1].to_vec()), self.now);
+        shard.set_throttled(group, true);
+    }
+
+    fn remove_replica(&mut self, node: BrokerId) {
+        let shard = self.shards.get_mut(&node).expect("it was started");
+        let (group, _) = shard.local_replica(PARTITION).expect("it was assigned");
+        shard.remove(group);
+    }
+
+    fn announce_target(&mut self) {
         let target = self.target_replicas();
         for shard in self.shards.values_mut() {
             if let Some((group, _)) = shard.local_replica(PARTITION) {

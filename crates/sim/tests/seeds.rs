@@ -473,12 +473,6 @@ fn uncleanly_elected_sole_replica_leads_in_the_new_term() {
     production(2).reach(&[1064], &["unclean leader election"]);
 }
 
-/// The leader of an idle partition listed the old replica while the new one was empty.
-#[test]
-fn a_replica_that_is_replaced_leaves_the_isr() {
-    production(5).reach(&[500_063, 502_078], &[".raft is damaged", "Corrupt"]);
-}
-
 /// The records of a partition's only replica were damaged in the journal, and the node never
 /// started.
 #[test]

@@ -68,6 +68,33 @@ pub fn lose_sole_voter_and_grant(seed: u64) -> DrillOutcome {
     })
 }
 
+/// Two nodes go on without the third. One of them is reverted unnoticed, and goes on with the third.
+/// The node that remembers the first history is given up, and returns.
+#[must_use]
+pub fn return_after_unproven_revert(seed: u64) -> DrillOutcome {
+    let [first, reverted, given_up] = NODES;
+    Drill::run(seed, vec![Role::Combined; 3], true, |drill| {
+        for id in NODES {
+            drill.stop(id, true)?;
+        }
+        drill.back_up(reverted);
+        for partner in [given_up, first] {
+            drill.start(&[partner, reverted].into())?;
+            drill.await_epoch()?;
+            drill.write()?;
+            drill.pass(10_000)?;
+            if partner == given_up {
+                drill.stop(partner, true)?;
+                drill.stop(reverted, true)?;
+                drill.restore(reverted, false);
+            }
+        }
+        drill.give_up(given_up)?;
+        drill.start(&drill.all())?;
+        drill.repair()
+    })
+}
+
 impl Drill {
     /// Ends a node's process, so that its volume stays mounted.
     fn kill(&mut self, id: BrokerId) {

@@ -19,11 +19,13 @@ use thalweg_metadata::record::Role;
 use thalweg_model::{BrokerId, TopicPartition};
 use thalweg_replica::CacheLimits;
 
-pub use self::epochs::{lose_sole_voter_and_grant, restart_reverted_nodes};
+pub use self::epochs::{
+    lose_sole_voter_and_grant, restart_reverted_nodes, return_after_unproven_revert,
+};
 use self::ledger::Ledger;
 pub use self::scripts::{
     Histories, Trimmed, recover_beside_follower_of_restored, recover_restored_and_intact,
-    restore_beside_damaged_partner,
+    restore_beside_damaged_partner, return_with_reused_replica_id,
 };
 use crate::network::Network;
 use crate::node::SimNode;

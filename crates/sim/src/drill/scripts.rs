@@ -1,7 +1,7 @@
 //! Drills with fixed steps, for cases that once lost records.
 
 use thalweg_metadata::record::Role;
-use thalweg_model::BrokerId;
+use thalweg_model::{BrokerId, ReplicaId, TopicPartition};
 
 use super::{Drill, DrillOutcome, TOPIC_PREFIX};
 use crate::violation::Violation;
@@ -157,4 +157,81 @@ pub fn recover_beside_follower_of_restored(seed: u64) -> DrillOutcome {
         drill.recover(drill.all())?;
         drill.repair()
     })
+}
+
+/// A replica moves to another node. All other nodes are then reverted and give that node up, and a
+/// second move assigns the same replica id elsewhere. The first node returns while the second one
+/// leads alone, with `lacks_folders` as a node whose replicas are damaged.
+///
+/// # Panics
+/// If the two moves assign different ids.
+#[must_use]
+pub fn return_with_reused_replica_id(seed: u64, lacks_folders: bool) -> DrillOutcome {
+    Drill::run(seed, controller_and_brokers(4), true, |drill| {
+        let pair = drill.partitions[1];
+        let mut brokers = [2, 3, 4, 5].map(BrokerId);
+        brokers.sort_by_key(|&id| drill.replica_on(id, pair));
+        let [given_up, sole_voter, partner, _] = brokers;
+        let reverted = &drill.all() - &[given_up].into();
+
+        for &id in &reverted {
+            drill.stop(id, true)?;
+            drill.back_up(id);
+        }
+        drill.start(&reverted)?;
+        let reused = drill.move_pair([given_up, partner])?;
+        drill.write()?;
+        drill.world.node(given_up).checkpoint(false);
+        drill.pass(2_500)?;
+
+        for id in drill.all() {
+            drill.stop(id, true)?;
+        }
+        for &id in &reverted {
+            drill.restore(id, false);
+        }
+        drill.start(&reverted)?;
+        drill.give_up(given_up)?;
+        assert_eq!(drill.move_pair([sole_voter, partner])?, reused);
+
+        // The node proves the revert first, after which the controller would await the partner.
+        drill.start(&[given_up].into())?;
+        drill.stop(given_up, false)?;
+        drill.pass(2_000)?;
+        drill.stop(partner, false)?;
+        drill.pass(4_000)?;
+        drill.write()?;
+
+        if lacks_folders {
+            drill.hide_folders(given_up, TOPIC_PREFIX);
+        }
+        drill.start(&[given_up].into())?;
+        drill.await_state("the node rejoins", |it| it.serving().contains(&given_up))?;
+        drill.pass(10_000)?;
+        if drill.replica_on(sole_voter, pair) != reused || drill.leaderless().contains(&pair) {
+            return Err(drill.stuck("a node gets only its own replicas replaced"));
+        }
+        drill.repair()
+    })
+}
+
+impl Drill {
+    fn replica_on(&mut self, id: BrokerId, partition: TopicPartition) -> Option<ReplicaId> {
+        Some(self.world.node(id).replica_end(partition)?.replica)
+    }
+
+    /// Moves the topic with two replicas to these brokers, and returns the replica of the first.
+    fn move_pair(&mut self, to: [BrokerId; 2]) -> Result<Option<ReplicaId>, Violation> {
+        self.await_state("all partitions get leaders", |it| {
+            it.leaderless().is_empty()
+        })?;
+        let (pair, now) = (self.partitions[1], self.world.schedule.now());
+        self.world.node(CONTROLLER).move_partition(pair, &to, now);
+        self.await_state("a reassignment ends", |it| {
+            let image = it.world.node(CONTROLLER).image();
+            let partition = image.and_then(|image| image.partition(pair));
+            partition.is_some_and(|partition| partition.brokers().eq(to))
+        })?;
+        Ok(self.replica_on(to[0], pair))
+    }
 }

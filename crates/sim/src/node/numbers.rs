@@ -9,7 +9,7 @@ use thalweg_log::disk::SimDisk;
 use thalweg_metadata::MetadataRecord;
 use thalweg_metadata::record::FeatureLevelSet;
 use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord};
-use thalweg_model::{Offset, Tick, TopicPartition};
+use thalweg_model::{BrokerId, Offset, Tick, TopicPartition};
 use thalweg_replica::{Acks, Origin, Shard};
 
 use super::SimNode;
@@ -32,6 +32,15 @@ impl SimNode {
             is_tiered: false,
         };
         self.submit(Command::Administer(call), at);
+    }
+
+    /// Starts a reassignment, if the node is the controller.
+    pub(crate) fn move_partition(&mut self, partition: TopicPartition, to: &[BrokerId], at: Tick) {
+        let brokers = Some(to.to_vec());
+        self.submit(
+            Command::Administer(AdminCall::Move { partition, brokers }),
+            at,
+        );
     }
 
     /// Appends the number to every partition that the node leads, if it serves clients.

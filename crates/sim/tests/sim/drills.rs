@@ -2,7 +2,8 @@
 
 use thalweg_sim::{
     Histories, Trimmed, lose_sole_voter_and_grant, recover_beside_follower_of_restored,
-    recover_restored_and_intact, restart_reverted_nodes, restore_beside_damaged_partner, run_drill,
+    recover_restored_and_intact, restart_reverted_nodes, restore_beside_damaged_partner,
+    return_after_unproven_revert, return_with_reused_replica_id, run_drill,
 };
 
 use crate::situation::search;
@@ -108,6 +109,41 @@ fn a_sole_voter_whose_grant_is_lost_keeps_its_records_for_the_operator() {
         let takeover = "replicas take over";
         let kept = ["3 notes: t2-0 has diverged", "t2-0 is quarantined"];
         assert_passes_with(seed, &[takeover, cause, takeover, kept[0], kept[1]]);
+    }
+}
+
+#[test]
+fn a_given_up_node_is_not_elected_after_a_revert_that_no_witness_has_proven() {
+    // Random skips would give the first history the higher term in these seeds.
+    for seed in [5, 8] {
+        let outcome = return_after_unproven_revert(seed).outcome;
+        assert_eq!(outcome.violation, None, "seed {seed}");
+        let has = |event| outcome.trace.text().contains(event);
+        let is_overruled = has("3 restarts itself: this node was given up");
+        assert!(is_overruled && !has("follows ChooseHistory"), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_recovery_reuses_no_replica_id_of_the_history_that_it_discards() {
+    for seed in [750_000_469, 750_000_526] {
+        assert_passes_with(seed, &["follows ChooseHistory", "are recovered"]);
+    }
+}
+
+#[test]
+fn a_diverged_replica_with_a_reused_id_costs_no_other_node_its_replica() {
+    for seed in 1..=2 {
+        let outcome = return_with_reused_replica_id(seed, false).outcome;
+        assert_eq!(outcome.violation, None, "{}", outcome.trace.text());
+    }
+}
+
+#[test]
+fn a_damaged_replica_with_a_reused_id_costs_no_other_node_its_replica() {
+    for seed in 1..=2 {
+        let outcome = return_with_reused_replica_id(seed, true).outcome;
+        assert_eq!(outcome.violation, None, "{}", outcome.trace.text());
     }
 }
 
