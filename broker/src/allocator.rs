@@ -1,8 +1,9 @@
-//! The global allocator, and its settings for a process with little memory.
+//! The global allocator, and how it returns memory to the kernel.
 
 #![expect(unsafe_code, reason = "mimalloc is configured through C")]
 
 use std::ffi::{c_int, c_long, c_void};
+use std::time::Duration;
 use std::{io, process, ptr, thread};
 
 use rustix::io::Errno;
@@ -15,6 +16,15 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// `mi_option_arena_max_object_size`, which is in KiB.
 const ARENA_MAX_OBJECT_SIZE: c_int = 45;
 
+/// `mi_option_purge_delay`, which is in milliseconds.
+const PURGE_DELAY: c_int = 15;
+
+/// How often freed memory returns to the kernel. This is mimalloc's own default.
+const PURGE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The other threads return memory only if the thread for that has not run for so long.
+const PURGE_FALLBACK_MS: c_long = 5_000;
+
 /// Above the buffers of ordinary requests and responses, which are worth reusing.
 const REUSED_KIB_MAX: c_long = 8 << 10;
 
@@ -22,6 +32,7 @@ const REUSED_KIB_MAX: c_long = 8 << 10;
 const LITTLE_MEMORY_BYTES: usize = 2 << 30;
 
 unsafe extern "C" {
+    safe fn mi_collect(force: bool);
     safe fn mi_option_set(option: c_int, value: c_long);
     safe fn mi_register_error(handler: extern "C" fn(c_int, *mut c_void), argument: *mut c_void);
 }
@@ -46,6 +57,23 @@ pub(crate) fn abort_when_a_panic_lacks_memory() {
 pub(crate) fn adapt_to(memory: MemoryLimit) {
     if memory.bytes() <= LITTLE_MEMORY_BYTES {
         mi_option_set(ARENA_MAX_OBJECT_SIZE, REUSED_KIB_MAX);
+    }
+}
+
+/// Starts a thread that returns freed memory to the kernel. Otherwise the next thread that allocates
+/// would do so, which stalls the shard thread for tens of milliseconds after a burst.
+pub(crate) fn purge_in_background() {
+    let purge = || {
+        // mimalloc ignores a thread that has never allocated.
+        drop(std::hint::black_box(Box::new(0_u8)));
+        loop {
+            thread::sleep(PURGE_INTERVAL);
+            mi_collect(true);
+        }
+    };
+    let builder = thread::Builder::new().name("allocator".to_owned());
+    if builder.spawn(purge).is_ok() {
+        mi_option_set(PURGE_DELAY, PURGE_FALLBACK_MS);
     }
 }
 
@@ -121,11 +149,13 @@ mod tests {
 
     /// Another version of mimalloc may number its options differently.
     #[test]
-    fn option_number_selects_arena_max_object_size() {
+    fn option_numbers_select_their_options() {
+        purge_in_background();
         adapt_to(MemoryLimit::find(Some(512 << 20)));
         let mut listing = String::new();
         // SAFETY: the string outlives the call.
         unsafe { mi_options_print_out(append, (&raw mut listing).cast()) };
+        assert!(listing.contains("'purge_delay': 5000 "), "{listing}");
         assert!(
             listing.contains("'arena_max_object_size': 8192 "),
             "{listing}"

@@ -100,6 +100,7 @@ fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
 
     let memory = config.memory();
     crate::allocator::adapt_to(memory);
+    crate::allocator::purge_in_background();
     if memory.largest_request() < config.socket_request_max_bytes() {
         tracing::info!(
             "with {} MiB of memory, requests are limited to {} bytes; see thalweg.memory.bytes",
