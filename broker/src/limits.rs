@@ -169,6 +169,9 @@ pub(crate) const VALIDATION_JOBS_MAX: usize = COLD_READERS_MAX / 2;
 /// The topics that are created or reconfigured without a pause, at about 0.1 ms each.
 pub(crate) const TOPICS_PER_STEP: usize = 200;
 
+/// The topics that one change of the metadata deletes, at about 0.02 ms each with five groups' offsets.
+pub(crate) const DELETED_TOPICS_PER_STEP: usize = 500;
+
 /// The replicas that are created or removed without a pause. Creating one takes about 0.04 ms.
 pub(crate) const REPLICAS_PER_STEP: usize = 256;
 
@@ -177,6 +180,9 @@ pub(crate) const INLINE_PRODUCE_PARTITIONS_MAX: usize = 2_000;
 
 /// A larger request is decoded, authorized and handled in separate steps.
 pub(crate) const INLINE_REQUEST_BYTES_MAX: usize = 64 << 10;
+
+/// The long listings that are built at a time. Another thread can encode one while the next is built.
+pub(crate) const LISTINGS_MAX: usize = 2;
 
 /// A response with more entries than this is encoded on another thread.
 pub(crate) const INLINE_RESPONSE_ENTRIES_MAX: usize = 20_000;

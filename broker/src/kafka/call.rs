@@ -144,6 +144,13 @@ impl Reply {
         Self::Later(Box::pin(future))
     }
 
+    pub(super) async fn outcome(self) -> Outcome {
+        match self {
+            Self::Now(outcome) => outcome,
+            Self::Later(outcome) | Self::Ordering(_, outcome) => outcome.await,
+        }
+    }
+
     /// Calls `inspect` with the outcome once it is ready.
     pub(super) fn inspect(self, inspect: impl FnOnce(&Outcome) + 'static) -> Self {
         let inspected = |outcome| {
@@ -268,12 +275,15 @@ impl Call {
             };
             pause_if(is_large).await;
             let mut response = future.await;
+            let is_inline = entries(&response) <= INLINE_RESPONSE_ENTRIES_MAX;
+            // Any other response is encoded at once. Otherwise all clients of a burst of Metadata
+            // requests would have theirs in memory together.
+            let takes_steps = is_large || !is_inline;
             if let Some(complete) = complete {
-                pause().await;
+                pause_if(takes_steps).await;
                 complete(&mut response);
             }
-            let is_inline = entries(&response) <= INLINE_RESPONSE_ENTRIES_MAX;
-            pause_if(is_large || !is_inline).await;
+            pause_if(takes_steps).await;
             if is_inline {
                 return caller.respond(&response, &header, false);
             }

@@ -13,7 +13,7 @@ use super::call::{Call, Outcome, Reply};
 use super::client::Client;
 use super::forward::forward;
 use super::inspect::Inspection;
-use super::{KafkaApi, api, audit, request_quota};
+use super::{KafkaApi, api, audit, listings, request_quota};
 use crate::metrics::RequestStamp;
 use crate::net::channel::Frame;
 use crate::scheduler::turns::attribute_to;
@@ -163,6 +163,8 @@ fn route(call: Call) -> Reply {
         && !gives_up_nodes(&call)
     {
         forward(call)
+    } else if listings::may_be_long(&call) {
+        listings::enqueue(call, handle_locally)
     } else {
         handle_locally(call)
     }

@@ -90,8 +90,8 @@ pub(crate) fn serve(kafka: Rc<KafkaApi>, forward: Forward) -> Pin<Box<dyn Future
         let (_, call) = receive(&kafka, &peer, frame.into());
         let call = call.inspect(|call| attribute_to(call.header.key.spec().name));
         let outcome = match call.map(handle_locally) {
-            Ok(Reply::Now(outcome)) | Err(outcome) => outcome,
-            Ok(Reply::Later(outcome) | Reply::Ordering(_, outcome)) => outcome.await,
+            Ok(reply) => reply.outcome().await,
+            Err(outcome) => outcome,
         };
         match outcome {
             Outcome::Frame(pieces) => concat_pieces(&pieces),
@@ -147,10 +147,7 @@ pub(crate) async fn forward_on_behalf<R: Request>(
         inspection: None,
     };
 
-    let outcome = match forward(call) {
-        Reply::Now(outcome) => outcome,
-        Reply::Later(outcome) | Reply::Ordering(_, outcome) => outcome.await,
-    };
+    let outcome = forward(call).outcome().await;
     let Outcome::Frame(pieces) = outcome else {
         return None;
     };

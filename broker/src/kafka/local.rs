@@ -221,10 +221,7 @@ impl<R: Request> PendingResponse<R> {
     }
 
     pub(crate) async fn reply(self) -> Result<R::Response, RequestError> {
-        let outcome = match self.reply {
-            Reply::Now(outcome) => outcome,
-            Reply::Later(outcome) | Reply::Ordering(_, outcome) => outcome.await,
-        };
+        let outcome = self.reply.outcome().await;
         match outcome {
             Outcome::Frame(pieces) => decode::<R>(&concat_pieces(pieces).await?, self.version),
             Outcome::NoResponse => Err(RequestError::Closed("no response".to_owned())),
@@ -306,8 +303,8 @@ async fn serve(kafka: &Rc<KafkaApi>, forward: Forward) -> Option<Bytes> {
 async fn respond(kafka: &Rc<KafkaApi>, peer: &Rc<Client>, frame: BytesMut) -> Option<Bytes> {
     let (_, call) = receive(kafka, peer, frame.into());
     let outcome = match call.map(perform) {
-        Ok(Reply::Now(outcome)) | Err(outcome) => outcome,
-        Ok(Reply::Later(outcome) | Reply::Ordering(_, outcome)) => outcome.await,
+        Ok(reply) => reply.outcome().await,
+        Err(outcome) => outcome,
     };
     match outcome {
         Outcome::Frame(pieces) => concat_pieces(pieces).await.ok(),

@@ -11,6 +11,7 @@ pub(crate) mod forward;
 mod inspect;
 mod internal_client;
 pub(crate) mod listener;
+mod listings;
 pub(crate) mod local;
 mod mutation_quota;
 mod pipeline;
@@ -87,6 +88,7 @@ pub(crate) struct KafkaApi {
     connections: Connections,
     replays: RefCell<ReplayCache>,
     awaited_commits: stalled_producer::AwaitedCommits,
+    listings: tokio::sync::Semaphore,
     /// `socket.request.max.bytes`, or what the memory limit allows.
     request_bytes_max: usize,
 }
@@ -116,6 +118,7 @@ impl KafkaApi {
             connections: Connections::default(),
             replays: RefCell::default(),
             awaited_commits: stalled_producer::AwaitedCommits::default(),
+            listings: tokio::sync::Semaphore::new(crate::limits::LISTINGS_MAX),
             request_bytes_max: (env.config.socket_request_max_bytes())
                 .min(env.config.memory().largest_request()),
         })

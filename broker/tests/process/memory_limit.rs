@@ -1,4 +1,4 @@
-//! Slow consumers and short-lived producers keep a node within `thalweg.memory.bytes`.
+//! Slow consumers, long listings and short-lived producers keep a node within `thalweg.memory.bytes`.
 //!
 //! `THALWEG_MEMORY_SCALE=4` gives 256 MiB, 600 consumers and 50,000 producers.
 
@@ -6,7 +6,8 @@ use std::path::Path;
 
 use thalweg_model::batch::ProducerStamp;
 use thalweg_model::{ErrorCode, ProducerEpoch, ProducerId};
-use thalweg_wire::messages::{FetchRequest, ProduceRequest};
+use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
+use thalweg_wire::messages::{DescribeConfigsRequest, FetchRequest, ProduceRequest};
 
 use crate::commands::cli;
 use crate::harness::{Broker, batch, env_number, eventually, fetch_request, produce_request};
@@ -24,8 +25,12 @@ fn start(data: &Path) -> Broker {
 
 /// Anonymous resident memory, which is what a container is killed for.
 fn anonymous_mib(broker: &Broker) -> u64 {
+    status_mib(broker, "RssAnon:")
+}
+
+fn status_mib(broker: &Broker, field: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
-    let (_, rest) = status.split_once("RssAnon:").unwrap();
+    let (_, rest) = status.split_once(field).unwrap();
     rest.split_whitespace()
         .next()
         .unwrap()
@@ -97,6 +102,36 @@ fn slow_consumers_stay_within_the_limit() {
             assert!(records.unwrap().len() > value.len());
         }
     }
+}
+
+#[test]
+fn a_burst_of_long_listings_stays_within_the_limit() {
+    const RESOURCES: usize = 400;
+    let data = tempfile::tempdir().unwrap();
+    let broker = start(data.path());
+    cli(&broker, "topic create t");
+    let topic = DescribeConfigsResource {
+        resource_type: 2,
+        resource_name: "t".into(),
+        configuration_keys: None,
+    };
+    let request = DescribeConfigsRequest {
+        resources: vec![topic; RESOURCES],
+        ..DescribeConfigsRequest::default()
+    };
+    let before = status_mib(&broker, "VmHWM:");
+    std::thread::scope(|scope| {
+        for _ in 0..30 * scale() {
+            let (mut client, request) = (broker.connect(), &request);
+            scope.spawn(move || {
+                let results = client.call(request, 4).unwrap().results;
+                let described = results.iter().filter(|it| it.configs.len() > 25);
+                assert_eq!(described.count(), RESOURCES);
+            });
+        }
+    });
+    let growth = status_mib(&broker, "VmHWM:") - before;
+    assert!(growth < scale() << 6, "{growth} MiB");
 }
 
 #[test]

@@ -82,16 +82,15 @@ async fn serve(request: &DescribeConfigsRequest, caller: &Caller) -> DescribeCon
                 (code, Some(message.unwrap_or_default()))
             }
         };
-        let selected = described
-            .unwrap_or_default()
-            .into_iter()
-            .filter(|config| is_requested(&config.name));
+        let mut configs = described.unwrap_or_default();
+        configs.retain(|config| is_requested(&config.name));
+        configs.shrink_to_fit();
         DescribeConfigsResult {
             error_code,
             error_message,
             resource_type: resource.resource_type,
             resource_name: resource.resource_name.clone(),
-            configs: selected.collect(),
+            configs,
         }
     });
 

@@ -1,0 +1,51 @@
+//! Limits how many long listings a node builds at a time.
+//!
+//! A listing is built over many turns, and the budget for responses counts it only once it is
+//! encoded. The configs of 10,000 topics take about 70 MB until then, for each client that asks.
+
+use std::rc::Rc;
+
+use thalweg_wire::ApiKey;
+
+use super::call::{Call, Reply};
+use crate::limits::INLINE_REQUEST_BYTES_MAX;
+
+/// A DescribeConfigs request of this size names a few dozen topics.
+const FEW_CONFIGS_BYTES_MAX: usize = 1 << 10;
+
+/// These requests can ask for everything in a few bytes.
+const OF_EVERYTHING: &[ApiKey] = &[
+    ApiKey::DescribeAcls,
+    ApiKey::DescribeLogDirs,
+    ApiKey::DescribeProducers,
+    ApiKey::ListGroups,
+    ApiKey::ListTransactions,
+];
+
+/// The responses to these grow with the names in the request.
+const BY_NAME: &[ApiKey] = &[
+    ApiKey::ConsumerGroupDescribe,
+    ApiKey::DescribeGroups,
+    ApiKey::DescribeShareGroupOffsets,
+    ApiKey::DescribeTransactions,
+    ApiKey::FindCoordinator,
+    ApiKey::OffsetFetch,
+    ApiKey::ShareGroupDescribe,
+    ApiKey::StreamsGroupDescribe,
+];
+
+pub(super) fn may_be_long(call: &Call) -> bool {
+    let (key, bytes) = (call.header.key, call.body.len());
+    OF_EVERYTHING.contains(&key)
+        || bytes > FEW_CONFIGS_BYTES_MAX && key == ApiKey::DescribeConfigs
+        || bytes > INLINE_REQUEST_BYTES_MAX && BY_NAME.contains(&key)
+}
+
+/// Decodes and handles the request after the listings that came before it.
+pub(super) fn enqueue(call: Call, handle: fn(Call) -> Reply) -> Reply {
+    Reply::later(async move {
+        let kafka = Rc::clone(&call.kafka);
+        let _permit = kafka.listings.acquire().await;
+        handle(call).outcome().await
+    })
+}
