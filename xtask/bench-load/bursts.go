@@ -68,7 +68,7 @@ func (n *neighbour) commitOffsets(ctx context.Context, groups, topics []string) 
 
 // grantEach creates an ACL for each group.
 func (n *neighbour) grantEach(ctx context.Context, groups []string) error {
-	for some := range slices.Chunk(groups, 2_000) {
+	for some := range slices.Chunk(groups, 10_000) {
 		var request kmsg.CreateACLsRequest
 		for _, group := range some {
 			request.Creations = append(request.Creations, kmsg.CreateACLsRequestCreation{
@@ -93,7 +93,18 @@ func (n *neighbour) growingRequests(topics, groups []string, batch []byte) []kms
 	byTime := &kmsg.ListOffsetsRequest{Version: 3, ReplicaID: -1}
 	commit := &kmsg.OffsetCommitRequest{Version: 5, Group: groups[0], Generation: -1}
 	configs := &kmsg.DescribeConfigsRequest{Version: 4}
+	epochs := &kmsg.OffsetForLeaderEpochRequest{Version: 3, ReplicaID: -1}
+	trim := &kmsg.DeleteRecordsRequest{Version: 1, TimeoutMillis: 60_000}
+	retain := &kmsg.IncrementalAlterConfigsRequest{}
+	forget := &kmsg.OffsetDeleteRequest{Group: groups[0]}
 	for _, name := range topics {
+		epochs.Topics = append(epochs.Topics, kmsg.OffsetForLeaderEpochRequestTopic{Topic: name, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{CurrentLeaderEpoch: -1}}})
+		trim.Topics = append(trim.Topics, kmsg.DeleteRecordsRequestTopic{Topic: name, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}}})
+		retain.Resources = append(retain.Resources, kmsg.IncrementalAlterConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name,
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "retention.bytes", Value: kmsg.StringPtr("1000000000")}},
+		})
+		forget.Topics = append(forget.Topics, kmsg.OffsetDeleteRequestTopic{Topic: name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}})
 		produce.Topics = append(produce.Topics, kmsg.ProduceRequestTopic{Topic: name, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}})
 		fetch.Topics = append(fetch.Topics, kmsg.FetchRequestTopic{Topic: name, Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: partitionFetchBytes}}})
 		byTime.Topics = append(byTime.Topics, kmsg.ListOffsetsRequestTopic{Topic: name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: 1}}})
@@ -113,7 +124,9 @@ func (n *neighbour) growingRequests(topics, groups []string, batch []byte) []kms
 	}
 	return []kmsg.Request{
 		&kmsg.MetadataRequest{Version: 9},
-		produce, fetch, byTime, commit, committed, configs,
+		produce, fetch, byTime, commit, committed, configs, epochs, trim, retain, forget,
+		&kmsg.DescribeTopicPartitionsRequest{ResponsePartitionLimit: int32(len(topics))},
+		&kmsg.ConsumerGroupDescribeRequest{Groups: groups},
 		&kmsg.DescribeLogDirsRequest{Version: 2},
 		&kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: n.topic, Partitions: []int32{0}}}},
 		&kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: groups},
@@ -128,7 +141,7 @@ func (n *neighbour) growingRequests(topics, groups []string, batch []byte) []kms
 			Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "log.retention.ms", Value: kmsg.StringPtr("86400000")}},
 		}}},
 		revoke,
-		&kmsg.DeleteTopicsRequest{Version: 4, TimeoutMillis: 60_000, TopicNames: topics[:len(topics)/10]},
+		&kmsg.DeleteTopicsRequest{Version: 4, TimeoutMillis: 60_000, TopicNames: topics},
 		&kmsg.DeleteGroupsRequest{Version: 2, Groups: groups},
 		&kmsg.CreateTopicsRequest{Version: 4, TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{
 			{Topic: "wide", NumPartitions: int32(n.scaled(1_000)), ReplicationFactor: int16(n.replicas)},

@@ -394,3 +394,31 @@ fn a_replicated_topic_of_several_steps_can_be_created_again_at_once() {
         );
     }
 }
+
+#[test]
+fn one_request_deletes_many_topics_and_their_views() {
+    const COUNT: usize = 520;
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(dir.path());
+    let mut client = broker.connect();
+    // The second round can create its topics only if the first has deleted them.
+    for view in [None, Some("view")] {
+        create_topics(&broker, COUNT, 1);
+        let mut topic_names =
+            Vec::from_iter((0..COUNT).map(|at| Str::from(format!("many.{at:03}"))));
+        if let Some(view) = view {
+            create_view(&mut client, view, "many.000", "regex-filter(regex: a)");
+            topic_names.push(Str::from(view));
+        }
+        let request = DeleteTopicsRequest {
+            topic_names,
+            timeout_ms: 60_000,
+            ..DeleteTopicsRequest::default()
+        };
+        let responses = client.call(&request, 5).unwrap().responses;
+        assert_eq!(
+            Vec::from_iter(responses.into_iter().map(|it| (it.name, it.error_code))),
+            Vec::from_iter(request.topic_names.into_iter().map(|name| (Some(name), 0)))
+        );
+    }
+}

@@ -47,7 +47,7 @@ const LOADS: [Entry; 7] = [
     ),
     Entry::new(
         "requests",
-        "With 10,000 topics and 50,000 each of groups, producers and ACLs, ten connections send each of 18 requests whose cost grows with those",
+        "With 10,000 topics and 50,000 each of groups, producers and ACLs, ten connections send each of 24 requests whose cost grows with those",
     ),
     Entry::new(
         "wide-topic",

@@ -16,14 +16,18 @@ use thalweg_wire::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochRe
 use crate::errors;
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
+use crate::task::collect_in_turns;
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::OffsetForLeaderEpoch, 2, 4, handle);
 
 fn handle(call: Call) -> Reply {
-    call.respond(|request, caller| serve(&request, caller))
+    call.respond_later(serve)
 }
 
-fn serve(request: &OffsetForLeaderEpochRequest, caller: &Caller) -> OffsetForLeaderEpochResponse {
+async fn serve(
+    request: OffsetForLeaderEpochRequest,
+    caller: Caller,
+) -> OffsetForLeaderEpochResponse {
     let topics = request
         .topics
         .iter()
@@ -32,11 +36,11 @@ fn serve(request: &OffsetForLeaderEpochRequest, caller: &Caller) -> OffsetForLea
             partitions: topic
                 .partitions
                 .iter()
-                .map(|partition| partition_result(caller, &topic.topic, partition))
+                .map(|partition| partition_result(&caller, &topic.topic, partition))
                 .collect(),
         });
     OffsetForLeaderEpochResponse {
-        topics: topics.collect(),
+        topics: collect_in_turns(topics).await,
         ..OffsetForLeaderEpochResponse::default()
     }
 }

@@ -5,12 +5,12 @@
 //! - 5: error messages; a topic over the controller mutation quota is rejected.
 //! - 6: topics may be named by id.
 //!
-//! Not done: the request's timeout is ignored; deletion takes one group commit.
+//! Not done: the request's timeout is ignored; deletion takes a group commit for every 500 topics.
 
 use std::collections::BTreeSet;
 
-use thalweg_metadata::Controller;
 use thalweg_metadata::controller::{DeletedTopic, Outcome, TopicTarget};
+use thalweg_metadata::{Controller, MetadataImage};
 use thalweg_model::acl::Operation;
 use thalweg_model::{ErrorCode, Uuid};
 use thalweg_wire::messages::delete_topics_response::DeletableTopicResult;
@@ -21,6 +21,7 @@ use crate::errors;
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
 use crate::kafka::mutation_quota::MutationQuota;
+use crate::limits::DELETED_TOPICS_PER_STEP;
 
 pub(in crate::kafka::api) const API: Api =
     Api::new(ApiKey::DeleteTopics, 1, 6, handle).for_controller();
@@ -41,33 +42,53 @@ fn handle(call: Call) -> Reply {
 async fn serve(request: DeleteTopicsRequest, caller: Caller) -> DeleteTopicsResponse {
     let targets = targets(&request, caller.version);
     let mut quota = MutationQuota::new(&caller, QUOTA_ERROR_FROM, false);
-    let deleted = caller
-        .kafka
-        .cluster
-        .command(|controller| {
-            let mut outcome = within_quota(controller, &targets, &mut quota);
-            hide_views(&mut outcome.reply, &caller);
-            outcome
-        })
-        .await;
+    let step = if are_independent(&targets, &caller.kafka.cluster.image()) {
+        DELETED_TOPICS_PER_STEP
+    } else {
+        usize::MAX
+    };
+    let mut responses = Vec::with_capacity(targets.len());
+    for targets in targets.chunks(step) {
+        let replies = delete(targets, &caller, &mut quota).await;
+        responses.extend(replies.iter().map(|reply| result(reply, caller.version)));
+    }
+    DeleteTopicsResponse {
+        responses,
+        throttle_time_ms: quota.finish(),
+    }
+}
 
-    let replies = deleted.unwrap_or_else(|error| {
+/// Whether separate commands have the effect of one: no topic is named twice, and none has views.
+fn are_independent(targets: &[TopicTarget], image: &MetadataImage) -> bool {
+    let mut seen = BTreeSet::new();
+    let mut ids = targets.iter().filter_map(|target| id_of(target, image));
+    ids.all(|id| seen.insert(id) && image.views_of(id).next().is_none())
+}
+
+fn id_of(target: &TopicTarget, image: &MetadataImage) -> Option<Uuid> {
+    let by_name = || Some(image.topic(target.name.as_deref()?)?.id);
+    target.id.or_else(by_name)
+}
+
+async fn delete(
+    targets: &[TopicTarget],
+    caller: &Caller,
+    quota: &mut MutationQuota<'_>,
+) -> Vec<DeletedTopic> {
+    let deleted = caller.kafka.cluster.command(|controller| {
+        let mut outcome = within_quota(controller, targets, quota);
+        hide_views(&mut outcome.reply, caller);
+        outcome
+    });
+    deleted.await.unwrap_or_else(|error| {
         let refusal = error.refusal();
-        let refused = |target: TopicTarget| DeletedTopic {
-            name: target.name,
+        let refused = |target: &TopicTarget| DeletedTopic {
+            name: target.name.clone(),
             id: target.id.unwrap_or(Uuid::NIL),
             refusal: Some(refusal.clone()),
         };
-        targets.into_iter().map(refused).collect()
-    });
-
-    DeleteTopicsResponse {
-        responses: replies
-            .iter()
-            .map(|reply| result(reply, caller.version))
-            .collect(),
-        throttle_time_ms: quota.finish(),
-    }
+        targets.iter().map(refused).collect()
+    })
 }
 
 /// Only topics that could be deleted count, so the command is planned again without those over the
@@ -87,15 +108,10 @@ fn within_quota(
         return planned;
     }
 
-    let id_of = |target: &TopicTarget| {
-        target
-            .id
-            .or_else(|| Some(image.topic(target.name.as_deref()?)?.id))
-    };
     let (throttled, rest): (Vec<_>, Vec<_>) = targets
         .iter()
         .cloned()
-        .partition(|target| id_of(target).is_some_and(|id| over_quota.contains(&id)));
+        .partition(|target| id_of(target, image).is_some_and(|id| over_quota.contains(&id)));
 
     let mut outcome = controller.delete_topics(&rest);
     outcome
