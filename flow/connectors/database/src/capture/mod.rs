@@ -75,7 +75,7 @@ pub struct Emptied {
 pub struct Stage {
     /// Whether the batch ends within a transaction.
     pub is_in_transaction: bool,
-    /// Whether a table has yet to be read.
+    /// Whether a table has yet to be read, or to be read again.
     pub is_in_snapshot: bool,
 }
 

@@ -323,6 +323,11 @@ impl<'a> Progress<'a> {
         next.map(|table| &table.names)
     }
 
+    /// Whether a table has yet to be read, even if it rests before that.
+    pub(super) fn is_in_snapshot(&self) -> bool {
+        self.unread().is_some() || self.tables.values().any(|it| it.is_stale && !it.is_gone)
+    }
+
     fn table_mut(&mut self, names: &Names) -> &mut Table {
         let cursor = self.first_cursor().clone();
         self.changed.insert(names.clone());

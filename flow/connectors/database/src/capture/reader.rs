@@ -165,7 +165,9 @@ pub(crate) async fn read(
             reader.delete_dropped_shard().await?;
         } else if reader.progress.next_to_read().is_some() {
             reader.read_next_table().await?;
-        } else if reader.progress.request.extent == Extent::Snapshot {
+        } else if reader.progress.request.extent == Extent::Snapshot
+            && !reader.progress.is_in_snapshot()
+        {
             return reader.send(Batch::last()).await;
         } else {
             reader.follow().await?;
@@ -410,10 +412,11 @@ impl Reader<'_> {
 
     /// The tables count as stale until their deletions are complete, in case of a crash.
     async fn send_with_deletions(&mut self, batch: Batch, mirror: &dyn Mirror) -> Result<()> {
+        let is_in_snapshot = self.progress.is_in_snapshot();
         let deletions = std::mem::take(&mut self.progress.deletions);
         let tables = deletions.iter().map(|(table, _)| table);
         let fresh = Vec::from_iter(tables.filter(|it| !self.progress.set_stale(it, true)));
-        self.send(batch).await?;
+        self.send_at(batch, is_in_snapshot).await?;
         for (table, rows) in &deletions {
             mirror.delete(table, rows).await?;
         }
@@ -489,7 +492,11 @@ impl Reader<'_> {
         })
     }
 
-    async fn send(&mut self, mut batch: Batch) -> Result<()> {
+    async fn send(&mut self, batch: Batch) -> Result<()> {
+        self.send_at(batch, self.progress.is_in_snapshot()).await
+    }
+
+    async fn send_at(&mut self, mut batch: Batch, is_in_snapshot: bool) -> Result<()> {
         batch.positions.extend(self.progress.take_positions());
         batch.is_behind = self.database.is_before_mark() || self.progress.unread().is_some();
         self.database.complete(&mut batch);
@@ -497,7 +504,7 @@ impl Reader<'_> {
         self.is_in_transaction = self.database.is_in_transaction();
         let stage = Stage {
             is_in_transaction: self.is_in_transaction,
-            is_in_snapshot: self.progress.unread().is_some(),
+            is_in_snapshot,
         };
         self.consumer.take_at(batch, stage).await
     }

@@ -194,8 +194,15 @@ struct Received(RefCell<BTreeMap<i64, Image>>);
 #[async_trait(?Send)]
 impl Consumer for Received {
     async fn take(&self, batch: Batch) -> Result<()> {
+        self.apply(batch.changes);
+        Ok(())
+    }
+}
+
+impl Received {
+    fn apply(&self, changes: Vec<Change>) {
         let mut rows = self.0.borrow_mut();
-        for change in batch.changes {
+        for change in changes {
             let old = change.before.map(|it| rows.remove(&id(&it)).unwrap());
             let Some(mut new) = change.after else {
                 continue;
@@ -204,13 +211,88 @@ impl Consumer for Received {
             old.inspect(|old| new.fill_from(&old.values));
             assert!(rows.insert(id(&new), new).is_none());
         }
+    }
+
+    /// Compares the rows with the table. Returns the ids of those that lack values.
+    fn compare(&self, server: &Server) -> Vec<i64> {
+        let rows = self.0.borrow();
+        assert!(rows.keys().eq(server.rows.keys()));
+        for (id, row) in &*rows {
+            for (value, expected) in row.values.iter().zip(&server.rows[id]) {
+                assert!(value == expected || *value == Value::Null, "row {id}");
+            }
+        }
+        self.incomplete()
+    }
+
+    fn incomplete(&self) -> Vec<i64> {
+        let rows = self.0.borrow();
+        let incomplete = rows
+            .values()
+            .filter(|row| row.values.contains(&Value::Null));
+        incomplete.map(id).collect()
+    }
+}
+
+/// A consumer that stores its rows. It fails if one lacks values while the table passes for read.
+#[derive(Default)]
+struct Mirrored {
+    sent: Received,
+    staged: Received,
+}
+
+#[async_trait(?Send)]
+impl Consumer for Mirrored {
+    async fn take(&self, batch: Batch) -> Result<()> {
+        self.sent.take(batch).await
+    }
+
+    async fn take_at(&self, batch: Batch, stage: Stage) -> Result<()> {
+        self.take(batch).await?;
+        assert!(stage.is_in_snapshot || self.sent.incomplete().is_empty());
         Ok(())
     }
 }
 
-/// Reads the table, and compares it with what the consumer has. Returns the ids of the rows that
-/// lack values there.
-async fn snapshot(server: &mut Server, chunk_rows: usize) -> Vec<i64> {
+#[async_trait(?Send)]
+impl Mirror for Mirrored {
+    fn is_partial(&self, _: &Names) -> Result<bool> {
+        Ok(false)
+    }
+
+    fn has_rows(&self, _: &Names) -> Result<bool> {
+        Ok(!self.sent.0.borrow().is_empty())
+    }
+
+    fn begin(&self) -> Result<()> {
+        Ok(())
+    }
+
+    fn stage(&self, changes: Vec<Change>) -> Result<()> {
+        self.staged.apply(changes);
+        Ok(())
+    }
+
+    fn abandon(&self) {
+        self.staged.0.take();
+    }
+
+    async fn finish(&self, _: &Names, _: bool) -> Result<()> {
+        self.sent.0.swap(&self.staged.0);
+        Ok(())
+    }
+
+    async fn delete(&self, _: &Names, _: &Deletion) -> Result<()> {
+        unreachable!("the log has each deletion")
+    }
+}
+
+async fn read_table(
+    server: &mut Server,
+    chunk_rows: usize,
+    consumer: &dyn Consumer,
+    mirror: Option<&dyn Mirror>,
+) {
     let request = Request {
         id: String::new(),
         tables: TableFilter::listed(vec![server.layout.names.clone()]),
@@ -233,20 +315,30 @@ async fn snapshot(server: &mut Server, chunk_rows: usize) -> Vec<i64> {
         continues_after_gap: false,
         logger: Box::new(move |message| messages.borrow_mut().push_str(message)),
     };
-    let progress = Progress::new(&request, &context, &Positions::new(), None).unwrap();
-    let received = Received::default();
-    read(server, progress, &received).await.unwrap();
+    let progress = Progress::new(&request, &context, &Positions::new(), mirror).unwrap();
+    read(server, progress, consumer).await.unwrap();
+}
 
-    let received = received.0.into_inner();
-    assert!(received.keys().eq(server.rows.keys()));
-    for (id, row) in &received {
-        for (value, expected) in row.values.iter().zip(&server.rows[id]) {
-            assert!(value == expected || *value == Value::Null, "row {id}");
-        }
-    }
-    let rows = received.values();
-    let incomplete = rows.filter(|row| row.values.contains(&Value::Null));
-    incomplete.map(id).collect()
+/// Reads the table without a mirror, and [compares](Received::compare) the result.
+async fn snapshot(server: &mut Server, chunk_rows: usize) -> Vec<i64> {
+    let received = Received::default();
+    read_table(server, chunk_rows, &received, None).await;
+    received.compare(server)
+}
+
+#[tokio::test]
+async fn a_snapshot_lasts_until_a_row_that_has_moved_below_the_cursor_is_whole() {
+    // Each of the first two readings misses a row.
+    let writer = |query| match query {
+        1 => [vec![Write::Move(50, 1)], vec![]],
+        4 => [vec![Write::Move(40, 2)], vec![]],
+        _ => Default::default(),
+    };
+    let mut server = Server::new([10, 20, 30, 40, 50], 9, Box::new(writer));
+    let copy = Mirrored::default();
+    read_table(&mut server, 2, &copy, Some(&copy)).await;
+    assert_eq!(copy.sent.compare(&server), [0; 0]);
+    assert_eq!(server.queries, 9);
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use super::options::Capture;
 use super::rows::RowMaker;
 use super::sent_rows::{Note, RowCodec};
 use crate::capture::{
-    Batch, Change, Consumer, Deletion, Layout, Mirror, Names, Origin, Policy, Request,
+    Batch, Change, Consumer, Deletion, Layout, Mirror, Names, Origin, Policy, Request, Stage,
     tables_with_rows,
 };
 use crate::mirror::{self, Edit, Repair, Rows, Scan};
@@ -27,6 +27,7 @@ pub(super) struct Delivery {
     pub(super) slices: Vec<Vec<Row>>,
     pub(super) batch: Batch,
     pub(super) writes: Writes,
+    pub(super) is_in_snapshot: bool,
 }
 
 /// The state of the thread.
@@ -39,6 +40,8 @@ pub(super) struct Reader {
     /// The tables that may have stored rows.
     pub(super) shards: RefCell<BTreeSet<Names>>,
     pub(super) lag: Cell<u64>,
+    /// Whether a table had yet to be read at the last [`Stage`].
+    pub(super) is_in_snapshot: Cell<bool>,
     pub(super) slice_rows: usize,
     pub(super) sender: Sender<Result<Delivery>>,
     pub(super) job_thread: Thread,
@@ -233,6 +236,7 @@ impl Reader {
             slices,
             batch,
             writes,
+            is_in_snapshot: self.is_in_snapshot.get(),
         }))
         .await;
         Ok(())
@@ -265,6 +269,11 @@ impl Consumer for Reader {
         }
         batch.changes = self.apply(batch.changes, None)?;
         self.deliver(batch).await
+    }
+
+    async fn take_at(&self, batch: Batch, stage: Stage) -> Result<()> {
+        self.is_in_snapshot.set(stage.is_in_snapshot);
+        self.take(batch).await
     }
 
     async fn closed(&self) {

@@ -66,6 +66,7 @@ impl CdcSource {
             staged: RefCell::default(),
             shards: RefCell::default(),
             lag: 0.into(),
+            is_in_snapshot: false.into(),
             maker: RefCell::new(maker),
             slice_rows: context.chunk_rows(),
             sender,
@@ -95,11 +96,12 @@ impl CdcSource {
     }
 
     /// Notes a batch whose rows the engine has.
-    fn pass(&mut self, batch: Batch) {
+    fn pass(&mut self, batch: Batch, is_in_snapshot: bool) {
         self.positions.extend(batch.positions);
         self.acknowledge = batch.acknowledge.or(self.acknowledge.take());
         self.lag = batch.lag;
         self.has_caught_up |= batch.is_last || !batch.is_behind;
+        self.has_caught_up &= !is_in_snapshot;
         self.idle = match (batch.is_last, batch.is_behind) {
             (true, _) => Availability::Finished,
             (false, true) => Availability::Loading,
@@ -116,7 +118,7 @@ impl Source for CdcSource {
                 Ok(Ok(delivery))
                     if delivery.slices.is_empty() && delivery.writes.entries.is_empty() =>
                 {
-                    self.pass(delivery.batch)
+                    self.pass(delivery.batch, delivery.is_in_snapshot)
                 }
                 Ok(delivery) => self.next = Some(delivery?),
                 Err(TryRecvError::Empty) => break,
@@ -143,13 +145,14 @@ impl Source for CdcSource {
             slices,
             batch,
             writes,
+            is_in_snapshot,
         }) = self.next.take()
         {
             let emitted = slices.into_iter().try_for_each(emit);
             emitted
                 .map_err(|error| error.locate(|_| format!("a row of table `{}`", self.table)))?;
             self.writes.append(writes);
-            self.pass(batch);
+            self.pass(batch, is_in_snapshot);
         }
         Ok(())
     }
