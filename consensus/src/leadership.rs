@@ -50,13 +50,15 @@ impl Group {
         self.node.raft.state == StateRole::Candidate
     }
 
-    /// The candidate that has this replica's vote, until a leader of that term has appeared.
+    /// The candidate that wins with this replica's vote, until it has announced itself as the leader.
     #[doc(hidden)]
     #[must_use]
-    pub fn supported_candidate(&self) -> Option<ReplicaId> {
+    pub fn elected_candidate(&self) -> Option<ReplicaId> {
         let raft = &self.node.raft;
-        let is_undecided = raft.leader_id == 0 && raft.raft_log.last_term() < raft.term;
-        (is_undecided && raft.vote != 0 && raft.vote != raft.id).then_some(ReplicaId(raft.vote))
+        let candidate = ReplicaId(raft.vote);
+        let is_unannounced = raft.leader_id == 0 && raft.raft_log.last_term() < raft.term;
+        let has_voted = raft.vote != 0 && raft.vote != raft.id;
+        (is_unannounced && has_voted && self.has_quorum(|id| id == candidate)).then_some(candidate)
     }
 
     /// Reports that messages to a replica were lost. The leader sends it one at a time until it
