@@ -12,7 +12,7 @@ use thalweg_replica::LogEnd;
 use super::Cluster;
 use super::discovery::probe;
 use crate::lifecycle::exec_again;
-use crate::partition::housekeeping::checkpoint;
+use crate::partition::housekeeping::checkpoint_removals;
 use crate::storage::data_dir::DataDirError;
 use crate::storage::marker::Marker;
 
@@ -127,14 +127,8 @@ impl Cluster {
     /// Updates the markers once the node is part of a cluster with a controller.
     pub(super) async fn update_markers(&self) -> Result<(), DataDirError> {
         let dir = self.config.data();
-        if self.has_rejoined.get() {
-            checkpoint(&self.partitions).await;
-            if !self
-                .partitions
-                .with_shard(|shard| shard.has_pending_removals())
-            {
-                Marker::Rejoin.remove(dir)?;
-            }
+        if self.has_rejoined.get() && checkpoint_removals(&self.partitions).await {
+            Marker::Rejoin.remove(dir)?;
         }
         match (
             self.config.quorum().has_others(self.broker),

@@ -10,7 +10,7 @@ use tokio::task::spawn_blocking;
 
 use super::Cluster;
 use crate::limits::{CONTROLLER_TIMEOUT, MAINTENANCE_INTERVAL};
-use crate::partition::housekeeping::checkpoint;
+use crate::partition::housekeeping::{checkpoint, checkpoint_removals};
 use crate::peers::subjects;
 use crate::task::spawn_local;
 
@@ -61,11 +61,7 @@ async fn confirm(cluster: &Cluster, offset: Offset) -> bool {
     if !cluster.follower.borrow().is_current() || cluster.has_replicas_to_remove() {
         return false;
     }
-    checkpoint(&cluster.partitions).await;
-    // A checkpoint also ends when the disk is full.
-    !cluster
-        .partitions
-        .with_shard(|shard| shard.has_pending_removals())
+    checkpoint_removals(&cluster.partitions).await
 }
 
 async fn confirm_all(cluster: &Cluster, offset: Offset) -> Option<()> {

@@ -64,16 +64,21 @@ pub(crate) async fn final_checkpoint(partitions: &Rc<Partitions>) -> bool {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     partitions.with_shard(Shard::end_preallocation);
-    // One checkpoint drops a limited number of removed logs.
-    while checkpoint(partitions).await
-        && partitions.with_shard(|shard| shard.has_pending_removals())
-    {}
+    checkpoint_removals(partitions).await;
     if partitions.with_shard(|shard| shard.has_cache_mark()) {
         tracing::info!(
             "the write cache may still be needed, so releases before 0.5.0 refuse this directory"
         );
     }
     !partitions.with_shard(|shard| shard.has_unsynced_cache())
+}
+
+/// Takes checkpoints until the removals of logs are durable, since each drops a limited number.
+/// Returns false if some are still pending, as on a full disk.
+pub(crate) async fn checkpoint_removals(partitions: &Partitions) -> bool {
+    let is_pending = || partitions.with_shard(|shard| shard.has_pending_removals());
+    while checkpoint(partitions).await && is_pending() {}
+    !is_pending()
 }
 
 /// Takes a checkpoint, which also persists the state that is not in the journal, such as log start
