@@ -19,6 +19,7 @@ use crate::errors;
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
 use crate::random::random_uuid;
+use crate::task::collect_in_turns;
 
 pub(in crate::kafka::api) const API: Api =
     Api::new(ApiKey::CreateAcls, 1, 3, handle).for_controller();
@@ -43,22 +44,23 @@ async fn serve(request: CreateAclsRequest, caller: Caller) -> CreateAclsResponse
         return respond(vec![refused; request.creations.len()]);
     }
 
-    let mut results = Vec::with_capacity(request.creations.len());
-    for creations in request.creations.chunks(ATOMIC_ACLS_MAX) {
-        results.extend(create(creations, &caller).await);
-    }
-    respond(results)
-}
-
-async fn create(creations: &[AclCreation], caller: &Caller) -> Vec<AclCreationResult> {
-    let parsed: Vec<_> = creations.iter().map(parse_acl).collect();
+    let parsed = collect_in_turns(request.creations.iter().map(parse_acl)).await;
     let valid: Vec<Acl> = parsed.iter().flatten().cloned().collect();
-    let created = caller
-        .kafka
-        .cluster
-        .command(|controller| controller.create_acls(&valid, random_uuid))
-        .await;
-    let created = created.unwrap_or_else(|error| vec![Err(error.refusal()); valid.len()]);
+    let mut created = Vec::with_capacity(valid.len());
+    for acls in valid.chunks(ATOMIC_ACLS_MAX) {
+        let cluster = &caller.kafka.cluster;
+        match cluster
+            .command(|controller| controller.create_acls(acls, random_uuid))
+            .await
+        {
+            Ok(results) => created.extend(results),
+            Err(error) => {
+                // A later ACL may allow what one of these was to deny.
+                created.resize(valid.len(), Err(error.refusal()));
+                break;
+            }
+        }
+    }
 
     let mut created = created.into_iter();
     let results = parsed.into_iter().map(|parsed| {
@@ -72,7 +74,7 @@ async fn create(creations: &[AclCreation], caller: &Caller) -> Vec<AclCreationRe
             error_message,
         }
     });
-    results.collect()
+    respond(results.collect())
 }
 
 fn parse_acl(creation: &AclCreation) -> Result<Acl, Refusal> {
