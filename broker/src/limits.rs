@@ -181,9 +181,6 @@ pub(crate) const INLINE_PRODUCE_PARTITIONS_MAX: usize = 2_000;
 /// A larger request is decoded, authorized and handled in separate steps.
 pub(crate) const INLINE_REQUEST_BYTES_MAX: usize = 64 << 10;
 
-/// The long listings that are built at a time. Another thread can encode one while the next is built.
-pub(crate) const LISTINGS_MAX: usize = 2;
-
 /// A response with more entries than this is encoded on another thread.
 pub(crate) const INLINE_RESPONSE_ENTRIES_MAX: usize = 20_000;
 

@@ -1,11 +1,14 @@
-//! Limits how many long listings a node builds at a time.
+//! Builds one long listing of each API at a time.
 //!
 //! A listing is built over many turns, and the budget for responses counts it only once it is
 //! encoded. The configs of 10,000 topics take about 70 MB until then, for each client that asks.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use thalweg_wire::ApiKey;
+use tokio::sync::Mutex;
 
 use super::call::{Call, Reply};
 use crate::limits::INLINE_REQUEST_BYTES_MAX;
@@ -41,11 +44,16 @@ pub(super) fn may_be_long(call: &Call) -> bool {
         || bytes > INLINE_REQUEST_BYTES_MAX && BY_NAME.contains(&key)
 }
 
-/// Decodes and handles the request after the listings that came before it.
+/// Each API has its own queue, so that a burst of one or a hung disk does not delay the others.
+#[derive(Debug, Default)]
+pub(super) struct Queues(RefCell<BTreeMap<ApiKey, Rc<Mutex<()>>>>);
+
+/// Decodes and handles the request after the earlier listings of its API.
 pub(super) fn enqueue(call: Call, handle: fn(Call) -> Reply) -> Reply {
+    let Queues(queues) = &call.kafka.listings;
+    let queue = Rc::clone(queues.borrow_mut().entry(call.header.key).or_default());
     Reply::later(async move {
-        let kafka = Rc::clone(&call.kafka);
-        let _permit = kafka.listings.acquire().await;
+        let _first = queue.lock().await;
         handle(call).outcome().await
     })
 }

@@ -88,7 +88,7 @@ pub(crate) struct KafkaApi {
     connections: Connections,
     replays: RefCell<ReplayCache>,
     awaited_commits: stalled_producer::AwaitedCommits,
-    listings: tokio::sync::Semaphore,
+    listings: listings::Queues,
     /// `socket.request.max.bytes`, or what the memory limit allows.
     request_bytes_max: usize,
 }
@@ -118,7 +118,7 @@ impl KafkaApi {
             connections: Connections::default(),
             replays: RefCell::default(),
             awaited_commits: stalled_producer::AwaitedCommits::default(),
-            listings: tokio::sync::Semaphore::new(crate::limits::LISTINGS_MAX),
+            listings: listings::Queues::default(),
             request_bytes_max: (env.config.socket_request_max_bytes())
                 .min(env.config.memory().largest_request()),
         })
