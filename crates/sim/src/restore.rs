@@ -160,7 +160,7 @@ impl World {
         }
     }
 
-    /// Stops a node, gives it up and starts it again, if it has diverged because the restored node
+    /// Stops a node, gives it up and starts it again, if it has diverged because a restored node
     /// voted without reaching it. Such a node cannot know whether its conflicting records were
     /// committed, so it waits for an operator. No record is exempted from the checks.
     pub(crate) fn give_up_if_bypassed(&mut self, id: BrokerId) {
@@ -171,13 +171,20 @@ impl World {
             return;
         };
 
-        let restored = &self.nodes[Self::index(restore.node)];
+        // A backup can hold the proof of an earlier restore of another node.
+        let is_restored = |node: &&SimNode| node.id == restore.node || node.has_proof();
+        let others = self.nodes.iter().filter(|node| node.id != id);
+        let restored = Vec::from_iter(others.filter(is_restored));
         let is_bypassed = shard
             .diverged()
             .filter_map(|group| shard.partition_of(group))
             .filter(|partition| !self.catalog.lost.contains(partition))
-            .filter_map(|partition| restored.trusted_after(partition))
-            .any(|reached| id != restored.id && !reached.contains(&id));
+            .flat_map(|partition| {
+                restored
+                    .iter()
+                    .filter_map(move |it| it.trusted_after(partition))
+            })
+            .any(|reached| !reached.contains(&id));
         if !is_bypassed || !restore.given_up.insert(id) {
             return;
         }
