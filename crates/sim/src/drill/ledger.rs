@@ -7,7 +7,7 @@ use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_model::{BrokerId, TopicPartition};
 
 use super::Drill;
-use crate::node::{Numbers, SimNode};
+use crate::node::{Crash, Numbers, SimNode};
 use crate::violation::Violation;
 
 type Record = (TopicPartition, u64);
@@ -28,8 +28,16 @@ pub(super) struct Ledger {
     unsynced: BTreeMap<BrokerId, BTreeSet<Record>>,
     /// The nodes with folders that have vanished, and have not returned.
     pub(super) hidden: BTreeSet<BrokerId>,
-    /// The records of topics that a sole voter has acknowledged.
-    written_alone: BTreeSet<Record>,
+    /// The last number before each caching node was killed. Nothing syncs that record while its
+    /// folder is hidden.
+    left_in_cache: BTreeMap<BrokerId, u64>,
+    /// Those of them whose nodes have lost power meanwhile.
+    lost_while_hidden: BTreeMap<BrokerId, u64>,
+    /// The records of topics that a sole voter has acknowledged, each with the number of a metadata
+    /// record that follows the grant.
+    written_alone: BTreeMap<Record, u64>,
+    /// The first number that was written after each current sole voter had taken over.
+    alone_from: BTreeMap<TopicPartition, u64>,
 }
 
 fn has(numbers: &Numbers, (partition, number): &Record) -> bool {
@@ -52,16 +60,12 @@ impl Ledger {
     }
 
     /// The records of a sole voter whose grant may be lost with the metadata of that time. The grant
-    /// precedes the metadata's record of the same number, so it is safe while that is protected.
+    /// is safe while a later record of the metadata is protected.
     pub(super) fn without_grant(&self) -> Vec<Record> {
-        let may_be_lost = |&(_, number): &Record| {
-            self.may_lose_metadata() && !self.protected.contains(&(METADATA_PARTITION, number))
-        };
-        self.written_alone
-            .iter()
-            .copied()
-            .filter(may_be_lost)
-            .collect()
+        let at_risk = self.written_alone.iter().filter(|&(_, &later)| {
+            self.may_lose_metadata() && !self.protected.contains(&(METADATA_PARTITION, later))
+        });
+        at_risk.map(|(&record, _)| record).collect()
     }
 
     /// Applies the conditions to records whose remaining copies are out of reach.
@@ -99,6 +103,26 @@ impl Ledger {
         self.unsynced.entry(node.id).or_default().extend(lost);
         self.copies.entry(node.id).or_default().extend(numbers);
         self.rely_on(|_, _| true);
+    }
+
+    /// Follows what the write cache of a crashed node keeps for replicas that it cannot open.
+    pub(super) fn track_cache(&mut self, node: BrokerId, crash: Crash, last_number: u64) {
+        let is_hidden = self.hidden.contains(&node);
+        if matches!(crash, Crash::PowerLoss) {
+            let lost = self.left_in_cache.remove(&node).filter(|_| is_hidden);
+            self.lost_while_hidden
+                .extend(lost.map(|number| (node, number)));
+        } else if !is_hidden {
+            self.left_in_cache.insert(node, last_number);
+        }
+    }
+
+    /// Only now can the ledger read what a power loss has cost the replicas of a stopped node.
+    pub(super) fn on_folders_returned(&mut self, node: &mut SimNode) {
+        self.hidden.remove(&node.id);
+        if let Some(number) = self.lost_while_hidden.remove(&node.id) {
+            self.on_stopped(node, Some(number));
+        }
     }
 
     pub(super) fn on_wiped(&mut self, node: BrokerId) {
@@ -149,6 +173,7 @@ impl Drill {
 
         let serving = self.serving();
         for &partition in &self.partitions {
+            let alone_from = self.ledger.alone_from.remove(&partition);
             let Some(leader) = self.world.leader_among(&serving, partition) else {
                 continue;
             };
@@ -161,10 +186,14 @@ impl Drill {
             let end = self.world.node(leader).replica_end(partition);
             let is_alone =
                 partition != METADATA_PARTITION && end.is_some_and(|it| it.voters.len() == 1);
+            // A sole voter also commits the records that were pending before its grant.
+            let alone_from = is_alone.then(|| alone_from.unwrap_or(self.last_number + 1));
+            (self.ledger.alone_from).extend(alone_from.map(|first| (partition, first)));
             for number in self.world.node(leader).readable_numbers(partition) {
                 if self.ledger.acknowledged.insert((partition, number)) {
                     self.ledger.protected.insert((partition, number));
-                    (self.ledger.written_alone).extend(is_alone.then_some((partition, number)));
+                    let alone = alone_from.map(|first| ((partition, number), number.max(first)));
+                    self.ledger.written_alone.extend(alone);
                 }
             }
         }

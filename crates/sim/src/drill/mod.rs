@@ -25,7 +25,8 @@ pub use self::epochs::{
 use self::ledger::Ledger;
 pub use self::scripts::{
     Histories, Trimmed, recover_beside_follower_of_restored, recover_restored_and_intact,
-    restore_beside_damaged_partner, return_with_reused_replica_id,
+    restore_beside_damaged_partner, return_folders_with_cached_record,
+    return_with_reused_replica_id,
 };
 use crate::network::Network;
 use crate::node::SimNode;

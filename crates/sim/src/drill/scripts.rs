@@ -4,6 +4,7 @@ use thalweg_metadata::record::Role;
 use thalweg_model::{BrokerId, ReplicaId, TopicPartition};
 
 use super::{Drill, DrillOutcome, TOPIC_PREFIX};
+use crate::node::Crash;
 use crate::violation::Violation;
 
 const CONTROLLER: BrokerId = BrokerId(1);
@@ -211,6 +212,41 @@ pub fn return_with_reused_replica_id(seed: u64, lacks_folders: bool) -> DrillOut
         if drill.replica_on(sole_voter, pair) != reused || drill.leaderless().contains(&pair) {
             return Err(drill.stuck("a node gets only its own replicas replaced"));
         }
+        drill.repair()
+    })
+}
+
+/// Three of five replicas cache a record, and are killed. One is restored, and the folders of the
+/// others vanish. The folders of one return, with `loses_power` after its cache is lost. Only that
+/// meets the first condition for a loss. The seed must be even.
+#[must_use]
+pub fn return_folders_with_cached_record(seed: u64, loses_power: bool) -> DrillOutcome {
+    let [returning, damaged, fifth, sixth] = [3, 4, 5, 6].map(BrokerId);
+    Drill::run(seed, controller_and_brokers(5), true, |drill| {
+        drill.back_up(RESTORED);
+        drill.stop(fifth, true)?;
+        drill.stop(sixth, true)?;
+        drill.pass(5_000)?;
+        let until = drill.world.schedule.now().after_ms(500);
+        drill.world.hung = [(returning, until)].into();
+        drill.write()?;
+        for id in [RESTORED, returning, damaged] {
+            drill.crash(id, Crash::Kill, None);
+        }
+
+        drill.restore(RESTORED, false);
+        drill.hide_folders(returning, TOPIC_PREFIX);
+        drill.hide_folders(damaged, TOPIC_PREFIX);
+        drill.start(&drill.all())?;
+        drill.pass(3_000)?;
+        let crash = if loses_power {
+            Crash::PowerLoss
+        } else {
+            Crash::Kill
+        };
+        drill.crash(returning, crash, None);
+        drill.return_folders(returning)?;
+        drill.pass(3_000)?;
         drill.repair()
     })
 }

@@ -170,6 +170,9 @@ impl Drill {
     pub(super) fn crash(&mut self, id: BrokerId, crash: Crash, cached: Option<u64>) {
         self.world.stop(id, crash);
         self.stopped.insert(id);
+        if self.world.swarm.cache_limits.is_some() {
+            self.ledger.track_cache(id, crash, self.last_number);
+        }
         self.ledger.on_stopped(self.world.node(id), cached);
     }
 
@@ -211,9 +214,9 @@ impl Drill {
         self.stop(id, is_clean)?;
         self.note(format_args!("the folders of {id} return"));
         self.hiding.remove(&id);
-        self.ledger.hidden.remove(&id);
         let moved = self.world.node(id).return_folders();
         moved.expect("a drill's disks do not fail");
+        self.ledger.on_folders_returned(self.world.node(id));
         self.start(&[id].into())
     }
 }

@@ -3,7 +3,8 @@
 use thalweg_sim::{
     Histories, Trimmed, lose_sole_voter_and_grant, recover_beside_follower_of_restored,
     recover_restored_and_intact, restart_reverted_nodes, restore_beside_damaged_partner,
-    return_after_unproven_revert, return_with_reused_replica_id, run_drill,
+    return_after_unproven_revert, return_folders_with_cached_record, return_with_reused_replica_id,
+    run_drill,
 };
 
 use crate::situation::search;
@@ -145,6 +146,18 @@ fn a_damaged_replica_with_a_reused_id_costs_no_other_node_its_replica() {
         let outcome = return_with_reused_replica_id(seed, true).outcome;
         assert_eq!(outcome.violation, None, "{}", outcome.trace.text());
     }
+}
+
+#[test]
+fn the_cached_record_of_a_damaged_replica_is_lost_only_with_the_power() {
+    search("a power loss costs a cached record", [2], |half| {
+        let [killed, powerless] = [false, true].map(|loses_power| {
+            let result = return_folders_with_cached_record(2 * half, loses_power);
+            assert_eq!(result.outcome.violation, None, "seed {}", 2 * half);
+            result.unprotected
+        });
+        powerless > killed
+    });
 }
 
 #[test]
