@@ -26,11 +26,15 @@ impl Routes {
     }
 
     pub(super) fn metadata(&self) -> Result<MetadataResponse> {
+        self.metadata_at(1)
+    }
+
+    fn metadata_at(&self, node: i32) -> Result<MetadataResponse> {
         let request = MetadataRequest {
             topics: None,
             ..MetadataRequest::default()
         };
-        Ok(self.node(1)?.call(&request, 9)?)
+        Ok(self.node(node)?.call(&request, 9)?)
     }
 
     /// Connects to the leader of a topic's only partition.
@@ -85,13 +89,19 @@ impl Routes {
     }
 
     /// Fails unless every partition, internal ones included, has a leader and all its replicas.
+    /// Each node must know that, because a share group gets no records from one that cannot find
+    /// the share coordinator.
     pub(super) fn check_online(&self) -> Result<()> {
-        for topic in self.metadata()?.topics {
+        (1..=i32::try_from(self.0.len())?).try_for_each(|node| self.check_online_at(node))
+    }
+
+    fn check_online_at(&self, node: i32) -> Result<()> {
+        for topic in self.metadata_at(node)?.topics {
             for partition in &topic.partitions {
                 let is_whole = partition.isr_nodes.len() == partition.replica_nodes.len();
                 ensure!(
                     partition.leader_id > 0 && is_whole,
-                    "{:?} is offline: {partition:?}",
+                    "{:?} is offline for node {node}: {partition:?}",
                     topic.name
                 );
             }
