@@ -121,6 +121,13 @@ pub trait Transactional {
     /// The limits for other database sources stay. Before the first call, no record waits.
     fn admit(&mut self, commits: &CommitNumbers) -> Result<()>;
 
+    /// Whether the last record that was read of a partition is from a snapshot whose end is unknown.
+    fn has_met_snapshot(&self, partition: usize) -> bool;
+
+    /// Makes the table incomplete until its database source has read all its tables, and the job has
+    /// caught up with that moment.
+    fn await_snapshot(&mut self);
+
     /// Whether a record of an admitted commit may still be unread.
     fn is_in_round(&self) -> bool;
 }

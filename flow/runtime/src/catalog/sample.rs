@@ -34,6 +34,8 @@ pub struct BadRecord {
     /// The topic and the partition, as in `orders-0`.
     pub(crate) partition: String,
     pub(crate) offset: i64,
+    /// Whether a replay has met it. That cannot read on to a record which corrects it.
+    pub is_in_replay: bool,
 }
 
 /// Whether the keys, or the values, start with the id of a schema.

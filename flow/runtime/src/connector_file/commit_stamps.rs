@@ -23,6 +23,7 @@ impl CommitStamps {
             stamp: CommitStamp {
                 source: murmur2(job.as_bytes()).into(),
                 number: checkpoints.get(NUMBER)?.unwrap_or(0),
+                is_in_snapshot: false,
             },
             is_open: false,
             key: checkpoints.key(NUMBER),
@@ -31,11 +32,14 @@ impl CommitStamps {
 
     /// Returns the stamp for a record. The clock keeps the numbers rising across a reset, and the
     /// checkpoint across workers whose clocks differ.
-    pub(super) fn current(&mut self) -> CommitStamp {
+    pub(super) fn current(&mut self, is_in_snapshot: bool) -> CommitStamp {
         if !std::mem::replace(&mut self.is_open, true) {
             self.stamp.number = (self.stamp.number + 1).max(clock::now_ms() as u64);
         }
-        self.stamp
+        CommitStamp {
+            is_in_snapshot,
+            ..self.stamp
+        }
     }
 
     /// Ends the commit to which `epoch` belongs.

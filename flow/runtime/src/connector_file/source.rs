@@ -32,8 +32,8 @@ const WRITES_BYTES_MAX: usize = 4 << 20;
 const LETTER_HEADER_BYTES: usize = 2 << 10;
 /// What a dead letter keeps of a value that does not fit.
 const CUT_VALUE_BYTES: usize = 4 << 10;
-/// A snapshot is reported for as long again as it took, up to this time. The jobs that waited for it
-/// have then applied it, or report that themselves.
+/// A snapshot is reported for as long again as it took, up to this time. Where the brokers store no
+/// states, a job cannot wait for it, and has then applied it or reports that itself.
 const SNAPSHOT_LINGER_MAX: Duration = Duration::from_secs(3);
 const IN_SNAPSHOT: &str = "it is reading a snapshot of its tables";
 const SPLIT: &str = "it has committed only a part of a long transaction";
@@ -53,6 +53,8 @@ struct Pump<'a, 'b> {
     stamps: Option<CommitStamps>,
     /// Whether the last commit was overdue, and has only the first part of a change.
     is_split: bool,
+    /// Whether the chunks that were taken so far lack rows that a snapshot has yet to send.
+    is_in_snapshot: bool,
 }
 
 pub(super) async fn run(
@@ -82,6 +84,7 @@ pub(super) async fn run(
     let mut pump = Pump {
         stamps: stamps.transpose()?,
         is_split: false,
+        is_in_snapshot: false,
         chain: Chain::load(runtime, &Positions::new()).await?,
         host: &host,
         writes: Writes::default(),
@@ -130,11 +133,7 @@ impl Pump<'_, '_> {
             let (was_in_snapshot, started) = (input.is_in_snapshot(), Instant::now());
             let first = timeout(TICK, input.next_attached()).await;
             let progress = *input.progress.borrow();
-            if input.is_in_snapshot() {
-                self.runtime
-                    .control
-                    .set_incomplete(Some(IN_SNAPSHOT.to_owned()));
-            }
+            self.note_snapshot(&input).await;
             if progress.is_connected {
                 self.runtime.set_running();
             }
@@ -152,6 +151,7 @@ impl Pump<'_, '_> {
                     earliest = Instant::now() + INTERVAL_MIN;
                     let mut chunks =
                         Vec::from_iter([first].into_iter().chain(input.drain_attached()));
+                    self.note_snapshot(&input).await;
                     // Under a steady load, the last chunk could always be partial.
                     let last_whole = chunks.iter().rposition(|it| !it.0.is_partial);
                     let partial = chunks.split_off(last_whole.map_or(0, |it| it + 1));
@@ -162,10 +162,13 @@ impl Pump<'_, '_> {
                 Err(_) if self.is_overdue() => self.commit(Vec::new()).await?,
                 Err(_) => {}
             }
-            if was_in_snapshot || input.is_in_snapshot() {
+            if was_in_snapshot || self.is_in_snapshot || input.is_in_snapshot() {
                 let took = snapshot_began.get_or_insert(started).elapsed();
                 complete_at = Instant::now() + took.min(SNAPSHOT_LINGER_MAX);
-            } else if progress.is_connected && !self.is_split && Instant::now() >= complete_at {
+            } else if progress.is_connected
+                && !self.is_split
+                && (is_last || Instant::now() >= complete_at)
+            {
                 snapshot_began = None;
                 self.runtime.control.set_incomplete(None);
             }
@@ -175,6 +178,16 @@ impl Pump<'_, '_> {
                 sleep(TICK).await;
                 return Ok(Phase::Stopped);
             }
+        }
+    }
+
+    /// Tells readers of a snapshot before they can see any chunk of it.
+    async fn note_snapshot(&mut self, input: &Input) {
+        let was_in_snapshot = std::mem::replace(&mut self.is_in_snapshot, input.is_in_snapshot());
+        if self.is_in_snapshot && !was_in_snapshot {
+            let control = self.runtime.control;
+            control.set_incomplete(Some(IN_SNAPSHOT.to_owned()));
+            control.announce_incomplete().await;
         }
     }
 
@@ -195,9 +208,11 @@ impl Pump<'_, '_> {
             .apply(record, &mut self.runtime.graph.counter())?
             .and_then(|mut records| {
                 for record in &mut records {
-                    record
-                        .headers
-                        .extend(self.stamps.as_mut().map(|it| it.current().header()));
+                    record.headers.extend(
+                        self.stamps
+                            .as_mut()
+                            .map(|it| it.current(self.is_in_snapshot).header()),
+                    );
                 }
                 records
                     .iter()

@@ -253,8 +253,10 @@ impl Inputs {
 
     /// Returns the record at which a read has failed, if that could not be decoded.
     pub(super) fn bad_record(&self, source: usize, partition: usize) -> Option<BadRecord> {
-        let source = self.0[source].source.as_ref()?;
+        let input = &self.0[source];
+        let source = input.source.as_ref()?;
         Some(BadRecord {
+            is_in_replay: input.is_holding,
             offset: source.bad_offset()?,
             partition: source.partition_name(partition).to_owned(),
         })
@@ -373,7 +375,15 @@ impl Inputs {
             input.leading_records.note(name, watermark, offset);
         }
         state.last_read = clock::now();
-        Ok((state.last_read - started).saturating_sub(downstream))
+        let busy = (state.last_read - started).saturating_sub(downstream);
+        // The rows that the snapshot has yet to send can belong to any table.
+        if source
+            .transactional()
+            .is_some_and(|it| it.has_met_snapshot(partition))
+        {
+            self.transactional().for_each(|it| it.await_snapshot());
+        }
+        Ok(busy)
     }
 
     /// Returns a source that needs its job for a repair, and what it needs.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_model::batch::{Record, StoredBatch};
 
 const HEADER: &[u8] = b"thalweg.commit";
+const SNAPSHOT_SUFFIX: &str = "s";
 
 /// One commit of one database source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,15 +17,20 @@ pub struct CommitStamp {
     pub source: u64,
     /// A number that is greater than those of the connector's earlier commits.
     pub number: u64,
+    /// Whether the source had yet to read a table, so that its topics may have had a state that the
+    /// database never had.
+    #[serde(skip)]
+    pub is_in_snapshot: bool,
 }
 
 impl CommitStamp {
-    /// The most that the header adds to the size of a record: two numbers, a dash and two lengths.
-    pub const BYTES_MAX: usize = HEADER.len() + 2 * 16 + 1 + 10;
+    /// The most that the header adds to the size of a record: two numbers, a dash, the suffix and two lengths.
+    pub const BYTES_MAX: usize = HEADER.len() + 2 * 16 + 1 + SNAPSHOT_SUFFIX.len() + 10;
 
     /// Returns the name and the value of the header.
     pub fn header(self) -> (Vec<u8>, Option<Vec<u8>>) {
-        let value = format!("{:x}-{:x}", self.source, self.number);
+        let mut value = format!("{:x}-{:x}", self.source, self.number);
+        value.extend(self.is_in_snapshot.then_some(SNAPSHOT_SUFFIX));
         (HEADER.to_vec(), Some(value.into_bytes()))
     }
 
@@ -43,7 +49,8 @@ impl CommitStamp {
         let (source, number) = str::from_utf8(value).ok()?.split_once('-')?;
         Some(Self {
             source: u64::from_str_radix(source, 16).ok()?,
-            number: u64::from_str_radix(number, 16).ok()?,
+            number: u64::from_str_radix(number.trim_end_matches(SNAPSHOT_SUFFIX), 16).ok()?,
+            is_in_snapshot: number.ends_with(SNAPSHOT_SUFFIX),
         })
     }
 }

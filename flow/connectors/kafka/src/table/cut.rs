@@ -1,11 +1,14 @@
 //! Tells whether the rows that a source has emitted are a state of its table, and begins its
 //! backfill and its rounds.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
 
 use flow_connector_api::table::{CommitNumbers, Cut, Transactional};
-use flow_state::Result;
-use thalweg_client::OffsetAt;
+use flow_state::{Result, clock};
+use thalweg_client::tables::STATE;
+use thalweg_client::{Client, OffsetAt};
 
 use super::current_rows::CurrentRows;
 use super::decoder::{Decoded, Entry};
@@ -15,11 +18,22 @@ use super::scan::Bound;
 use super::source::{KafkaSource, Opening};
 use crate::reconcile::may_be_compacted;
 
-/// Whether one of our database sources has read this row in a snapshot. Its envelope then ends like
-/// `"op":"r","ts_ms":1700000000000}`.
-fn is_of_snapshot((record, _): &Entry<'_>) -> bool {
-    let mut members = record.value.unwrap_or_default().rsplit(|it| *it == b',');
-    members.nth(1) == Some(br#""op":"r""#)
+/// How often a job asks whether the snapshot or the backfill of its input has ended.
+const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Whether the writer of a topic tells readers that it is incomplete. That does not count if the topic
+/// is computed from the results of `job`, which would then wait for itself.
+async fn is_incomplete(client: &Client, topic: &str, job: &str) -> Result<bool> {
+    let mut is_incomplete = false;
+    for (name, entries) in client.table_entries(Some(topic)).await? {
+        let state = entries.get(STATE).and_then(|it| it.parse().ok());
+        let state: serde_json::Value = state.unwrap_or_default();
+        if state["writer"]["job"] == job {
+            return Ok(false);
+        }
+        is_incomplete |= name == topic && state["caveats"]["incomplete"].is_string();
+    }
+    Ok(is_incomplete)
 }
 
 impl KafkaSource {
@@ -28,6 +42,9 @@ impl KafkaSource {
         let table = Rc::clone(&self.table);
         let from_start = table.scan.start == Bound::At(OffsetAt::Earliest);
         let topic = table.scan.topics.single().filter(|_| from_start);
+        if self.may_have_stamps || table.wants_current_rows.get() {
+            self.await_snapshot();
+        }
 
         if opening == Opening::New {
             // The history of a compacted table without a key has retractions of rows that it lacks.
@@ -111,17 +128,38 @@ impl KafkaSource {
     /// Notes whether these records, if one of our database sources wrote them, leave the results
     /// incomplete.
     pub(super) fn note_captured(&mut self, index: usize, entries: &[Entry<'_>], decoded: &Decoded) {
-        let own = &mut self.partitions[index];
+        let own = &self.partitions[index];
         if own.notes.last_commit.is_none() || self.holds_at.is_some() {
             return;
-        }
-        // MySQL's snapshot has many commits, and the source's own notice ends with the last one.
-        if entries.iter().any(is_of_snapshot) {
-            own.first_end = own.end_offset;
         }
         if self.table.wants_current_rows.get() && own.notes.backfill_until.is_none() {
             self.used_columns.note(entries, decoded);
         }
+    }
+
+    /// Notes where the partitions end, once their writer has completed its snapshot or backfill. Its
+    /// own notice ends then, while the job may still have the rows of an earlier commit.
+    pub(super) fn check_snapshot(&mut self) -> Result<()> {
+        if self.holds_at.is_some() || self.snapshot_check_due.is_none_or(|it| it > clock::now()) {
+            return Ok(());
+        }
+        let names = self.partitions.iter().map(|it| &it.split.partition);
+        for topic in BTreeSet::from_iter(names.clone().map(|it| &it.topic)) {
+            let (client, context) = (&self.table.client, &self.table.context);
+            if context
+                .runtime
+                .block_on(is_incomplete(client, topic, &context.job))?
+            {
+                self.snapshot_check_due = Some(clock::now() + SNAPSHOT_CHECK_INTERVAL);
+                return Ok(());
+            }
+        }
+        let ends = self.table.offsets(names, OffsetAt::LastStable)?;
+        for (partition, end) in self.partitions.iter_mut().zip(ends) {
+            partition.snapshot_end = end;
+        }
+        self.snapshot_check_due = None;
+        Ok(())
     }
 
     pub(super) fn any(&self, test: impl Fn(&Partition) -> bool) -> bool {
@@ -162,11 +200,13 @@ impl KafkaSource {
             Some("still reading the existing rows of")
         } else if self.may_have_outdated_rows() {
             Some("reading the compacted or reordered history of")
-        } else if self.used_columns.is_any_missing {
-            Some("using a column that was renamed or dropped in")
+        } else if self.used_columns.are_outdated {
+            Some(super::ALTERED_INPUT)
         } else {
-            self.any(|it| it.is_before(it.first_end.unwrap_or(i64::MAX)))
-                .then_some("catching up with")
+            let is_behind = |it: &Partition| {
+                it.is_before(it.snapshot_end.max(it.first_end.unwrap_or(i64::MAX)))
+            };
+            (self.snapshot_check_due.is_some() || self.any(is_behind)).then_some("catching up with")
         }
     }
 }
@@ -189,6 +229,16 @@ impl Transactional for KafkaSource {
             .rounds
             .get_or_insert_with(|| Rounds::new(Rc::clone(&self.table)));
         rounds.admit(commits, &self.partitions)
+    }
+
+    fn has_met_snapshot(&self, partition: usize) -> bool {
+        let own = &self.partitions[partition];
+        own.split.position.offset > own.snapshot_end
+            && own.notes.last_commit.is_some_and(|it| it.is_in_snapshot)
+    }
+
+    fn await_snapshot(&mut self) {
+        self.snapshot_check_due.get_or_insert_with(clock::now);
     }
 
     fn is_in_round(&self) -> bool {

@@ -52,8 +52,10 @@ pub(super) struct Partition {
     /// The offset at which the next read starts, if the last one has ended within its batches.
     resumes_at: Option<i64>,
     pub(super) end_offset: Option<i64>,
-    /// The end offset of this run's first response, or that at the latest row of a snapshot.
+    /// The end offset of this run's first response.
     pub(super) first_end: Option<i64>,
+    /// The end offset after the writer of the table was last found to have completed it.
+    pub(super) snapshot_end: i64,
     /// The offset up to which this run has looked for the corrections of bad records.
     pub(super) searched_until: i64,
     pub(super) notes: CutNotes,
@@ -70,6 +72,7 @@ impl Partition {
             resumes_at: None,
             end_offset: None,
             first_end: None,
+            snapshot_end: 0,
             searched_until: 0,
             notes: CutNotes::default(),
             checkpointed: None,

@@ -110,6 +110,8 @@ pub(crate) struct KafkaSource {
     /// Whether the records are committed change events, as those of our database sources are.
     pub(super) may_have_stamps: bool,
     pub(super) rounds: Option<Rounds>,
+    /// When to ask whether the writer of the table has completed it, unless that is known.
+    pub(super) snapshot_check_due: Option<Instant>,
     /// The partition that was read last. It also emits the changes of a repair.
     last_read: usize,
     is_bounded: bool,
@@ -215,6 +217,7 @@ impl KafkaSource {
             used_columns: UsedColumns::new(source),
             current_rows: None,
             may_have_stamps: change_events.is_some() && scan.read_committed,
+            snapshot_check_due: None,
             rounds: None,
             events,
             consumed,
@@ -277,6 +280,7 @@ impl KafkaSource {
         if let Some(opening) = self.opening.take() {
             self.begin_backfill(opening)?;
         }
+        self.check_snapshot()?;
         if self.current_rows.is_some()
             && !self.any(|it| {
                 it.notes

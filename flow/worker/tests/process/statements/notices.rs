@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use flow_kafka::client::CommitStamp;
-use serde_json::Value;
+use serde_json::{Value, json};
 use thalweg_client::Producer;
 use thalweg_client::tables::{DEFINITION, STATE};
 use thalweg_model::batch::NewRecord;
@@ -444,7 +444,12 @@ fn a_view_that_is_behind_a_snapshot_of_several_commits_says_so() {
     broker.create("t", 3);
     // Each row has a producer of its own, so that the test decides when it is committed.
     let send = |k: u8, partition, number| {
-        let (name, stamp) = CommitStamp { source: 1, number }.header();
+        let (name, stamp) = CommitStamp {
+            source: 1,
+            number,
+            is_in_snapshot: true,
+        }
+        .header();
         let key = format!(r#"{{"k":{k}}}"#);
         let value = format!(r#"{{"before":null,"after":{key},"op":"r","ts_ms":1}}"#);
         let event = NewRecord {
@@ -480,4 +485,70 @@ fn a_view_that_is_behind_a_snapshot_of_several_commits_says_so() {
     commit(last);
     cluster.flow("resume total").succeeds();
     cluster.becomes("SELECT n FROM total", "15\n");
+}
+
+#[test]
+fn a_view_stays_incomplete_until_it_has_read_what_completes_its_input() {
+    let cluster = Cluster::start("");
+    let (broker, runtime) = (&cluster.broker, &cluster.broker.runtime);
+    let commit = |topic, number: u64, is_in_snapshot| {
+        let (name, stamp) = CommitStamp {
+            source: 1,
+            number,
+            is_in_snapshot,
+        }
+        .header();
+        let key = format!(r#"{{"k":{number}}}"#);
+        let value = format!(r#"{{"before":null,"after":{key},"op":"c"}}"#);
+        let event = NewRecord {
+            key: Some(key.as_bytes()),
+            headers: &[(&name, stamp.as_deref())],
+            ..record(&value)
+        };
+        runtime.block_on(async {
+            let producer = Producer::transactional(Arc::clone(&broker.client), &key, TIME_LIMIT);
+            let mut producer = producer.await.unwrap();
+            producer.send(batches(topic, 0, [event])).await.unwrap();
+            producer.commit().await.unwrap();
+        });
+    };
+    let announce = |incomplete: Option<&str>| {
+        let mut state = cluster.entry("total", STATE);
+        state["writer"] = json!({"pool": "other", "job": "source"});
+        state["caveats"] = json!({"incomplete": incomplete});
+        cluster.set_entry("b", STATE, &state);
+    };
+    for (topic, number) in [("a", 1), ("b", 2)] {
+        broker.create(topic, 1);
+        commit(topic, number, false);
+    }
+    cluster
+        .psql("CREATE MATERIALIZED VIEW total AS SELECT sum(a.k * b.k) AS n FROM typed.a, typed.b")
+        .succeeds();
+
+    // One table changes while the source has yet to read the other again.
+    announce(Some("it is reading"));
+    commit("a", 3, true);
+    cluster.becomes_with_notice(
+        "SELECT n FROM total",
+        "8\n",
+        "job 'total' has not caught up",
+    );
+    let doubled = "CREATE TABLE doubled AS SELECT 2 * sum(n) AS n FROM total";
+    cluster.workspace.write("doubled.sql", doubled);
+    cluster.flow("deploy doubled.sql").succeeds();
+    cluster.becomes_with_notice(
+        "SELECT n FROM doubled",
+        "16\n",
+        "job 'doubled' has not caught up",
+    );
+
+    cluster.worker.signal("STOP");
+    commit("b", 4, false);
+    announce(None);
+    for view in ["total", "doubled"] {
+        assert!(cluster.entry(view, STATE)["caveats"]["incomplete"].is_string());
+    }
+    cluster.worker.signal("CONT");
+    cluster.becomes("SELECT n FROM doubled", "48\n");
 }

@@ -130,7 +130,12 @@ fn a_job_waits_for_the_rest_of_a_commit_but_not_for_a_later_one() {
             .unwrap()
     });
     let send = |producer: &mut Producer, topic, number: u64, v: i64| {
-        let (name, stamp) = CommitStamp { source: 1, number }.header();
+        let (name, stamp) = CommitStamp {
+            source: 1,
+            number,
+            is_in_snapshot: false,
+        }
+        .header();
         let value = json!({"after": {"k": number, "v": v}, "op": "c"}).to_string();
         let change = NewRecord {
             headers: &[(&name, stamp.as_deref())],
