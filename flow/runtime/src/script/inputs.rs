@@ -20,6 +20,8 @@ pub enum Trouble {
     Outage,
     /// It has stopped with an error, perhaps at a record.
     Failure(Option<BadRecord>),
+    /// It reads records with other columns or another key. They can come long after their definition.
+    AlteredInput,
     /// It has set this many records aside.
     DeadLetters(u64),
     /// Its user replaces it, perhaps because its types no longer fit.
@@ -187,7 +189,7 @@ impl Script {
         trouble: Option<&Trouble>,
     ) -> Result<Option<Self>> {
         let (must_widen, bad_record) = match trouble {
-            None | Some(Trouble::Outage) => (false, None),
+            None | Some(Trouble::Outage | Trouble::AlteredInput) => (false, None),
             Some(Trouble::Failure(record)) => (true, record.as_ref()),
             Some(Trouble::DeadLetters(_) | Trouble::Replacement) => (true, None),
         };

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use flow_kafka::table::ALTERED_INPUT;
 use flow_runtime::catalog::LiveCatalog;
 use flow_runtime::catalog::records::Records;
 use flow_runtime::change::{ChangeFlags, UpgradeStatus, has_replaced_input};
@@ -49,9 +50,14 @@ pub(super) struct Follower {
 pub(super) struct Following {
     trouble: watch::Sender<Option<Trouble>>,
     obstacle: watch::Receiver<Option<String>>,
-    /// Whether this revision differs from the previous one only in its inputs.
     has_new_inputs: bool,
     _task: JoinSet<()>,
+}
+
+/// Whether a revision differs from the previous one only in its inputs.
+fn has_new_inputs(deployment: &Deployment) -> bool {
+    let (now, previous) = (&deployment.script, deployment.previous.as_ref());
+    previous.is_some_and(|it| it.text == now.text && it.bundle.tables != now.bundle.tables)
 }
 
 impl Following {
@@ -60,6 +66,7 @@ impl Following {
         status: &JobStatus,
         upgrade: Option<&UpgradeStatus>,
         bad_record: Option<BadRecord>,
+        incomplete: Option<String>,
     ) {
         let set_aside = status.sources.iter().map(|it| it.dead_letters).sum();
         let now = match (
@@ -71,6 +78,9 @@ impl Following {
                 Some(Trouble::Failure(bad_record))
             }
             (None, Some(_), _) => Some(Trouble::Outage),
+            (None, None, _) if incomplete.is_some_and(|it| it.contains(ALTERED_INPUT)) => {
+                Some(Trouble::AlteredInput)
+            }
             (None, None, _) => (set_aside > 0).then_some(Trouble::DeadLetters(set_aside)),
         };
         // Further dead letters wait for the next interval.
@@ -122,10 +132,7 @@ impl Follower {
         Following {
             trouble,
             obstacle,
-            has_new_inputs: deployment.previous.as_ref().is_some_and(|it| {
-                it.text == deployment.script.text
-                    && it.bundle.tables != deployment.script.bundle.tables
-            }),
+            has_new_inputs: has_new_inputs(deployment),
             _task: task,
         }
     }
@@ -273,7 +280,12 @@ impl View {
             && stored
                 .as_ref()
                 .is_none_or(|it| !it.has_applied(deployed.change.id));
-        if changed.is_none() && (!is_replaced || will_start_over) {
+        // The rows from before a migration may not fit its types, as dates do not fit timestamps.
+        let cannot_replay = matches!(trouble, Some(Trouble::Failure(Some(it))) if it.is_in_replay)
+            && changed.is_none()
+            && has_new_inputs(deployed)
+            && can_start_over(&deployed.script, &self.job);
+        if changed.is_none() && !cannot_replay && (!is_replaced || will_start_over) {
             return Ok(());
         }
 
@@ -291,6 +303,7 @@ impl View {
         let mut proposal = Proposal::new(&registry, cluster, script, &job, false).await?;
         if may_start_over
             && (is_replaced
+                || cannot_replay
                 || will_start_over
                 || is_append_only(&job)
                 || proposal.plan.needs_new_table)

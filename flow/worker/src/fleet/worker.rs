@@ -473,7 +473,12 @@ impl Task {
         self.caveats = running.caveats();
         self.upgrade = running.upgrade().or(upgrade);
         if let Some(following) = &self.following {
-            following.note(&self.status, self.upgrade.as_ref(), running.bad_record());
+            following.note(
+                &self.status,
+                self.upgrade.as_ref(),
+                running.bad_record(),
+                running.incomplete(),
+            );
         }
         if has_ended {
             (self.running, self.ended) = (None, clock::now());

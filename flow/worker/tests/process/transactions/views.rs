@@ -321,3 +321,36 @@ fn a_new_view_starts_from_the_current_rows() {
     let has_value = bank.broker().read("copied", |it| it.value.is_some());
     assert_eq!(has_value.iter().filter(|it| **it).count(), 11);
 }
+
+#[test]
+fn a_view_says_that_it_has_yet_to_follow_another_type_or_key() {
+    let mut bank = Bank::start(0);
+    let query = "SELECT count(*) AS n, sum(km / 2) AS half, count(DISTINCT score) AS scores FROM {accounts}";
+    bank.create(("halves", query));
+    for (change, id) in [
+        ("ALTER km TYPE float8", 13),
+        // The earlier values do not fit this type.
+        ("ALTER score TYPE timestamptz USING to_timestamp(score)", 14),
+        (
+            "DROP CONSTRAINT accounts_pkey, ADD PRIMARY KEY (id, region)",
+            1,
+        ),
+    ] {
+        let query = query.replace(['{', '}'], "");
+        let old = bank.database.run(&query).unwrap();
+        let migration = format!(
+            "ALTER TABLE accounts {change}; INSERT INTO accounts VALUES ({id}, 'new', 0, NULL, 3); {query}"
+        );
+        let new = bank.database.run(&migration).unwrap();
+        watch_until(&format!("the view has followed {change}"), || {
+            // The view has no topic for a moment while that is replaced.
+            bank.query("SELECT * FROM halves").is_ok_and(|read| {
+                assert!(
+                    read == old || read == new || !read.1.is_empty(),
+                    "{change}: {read:?}"
+                );
+                read == new
+            })
+        });
+    }
+}
