@@ -8,6 +8,47 @@ use crate::{DataType, Value, Zone};
 /// Both engines refuse with this to write a number whose own scale they do not have.
 pub const LOST_SCALE: &str = "this number is stored with the places of its column, so its text would differ from PostgreSQL's; use round(…, digits) or trim_scale(…) first";
 
+/// Checks a constant that is compared with a `uuid`, or with `is_array` the text of an array of them.
+///
+/// # Errors
+/// It has a UUID in another spelling than the column's text has.
+pub fn check_uuid(text: &str, is_array: bool) -> Result<(), String> {
+    if is_array {
+        return text.split(',').try_for_each(|it| {
+            check_uuid(
+                it.trim_matches(['{', '}', '[', ']', ' ']).trim_matches('"'),
+                false,
+            )
+        });
+    }
+    let mut usual = text.replace(['-', '{', '}'], "").to_ascii_lowercase();
+    if usual.len() != 32 || !usual.bytes().all(|it| it.is_ascii_hexdigit()) {
+        return Ok(());
+    }
+    for at in [20, 16, 12, 8] {
+        usual.insert(at, '-');
+    }
+    match usual == text {
+        true => Ok(()),
+        false => Err(format!(
+            "a uuid is compared as text in lower case with hyphens; write '{usual}', or cast the column to text"
+        )),
+    }
+}
+
+/// Checks a value that is compared with a `char(n)`, and may be a `varchar`.
+///
+/// # Errors
+/// The result would differ from that for a `text`.
+pub fn check_unpadded(text: &str) -> Result<(), &'static str> {
+    match text.ends_with(' ') {
+        true => Err(
+            "a varchar that ends with a blank cannot be compared with a char(n); put it into rtrim(…), or cast both to text to let its blanks count",
+        ),
+        false => Ok(()),
+    }
+}
+
 /// Whether these are the names that an engine gives to the members of `(a, b)`. Any other row is an
 /// object of a record, which is NULL only if it is absent.
 pub fn is_built_row<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> bool {

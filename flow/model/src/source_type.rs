@@ -24,6 +24,10 @@ pub enum SourceType {
     Json,
     /// `jsonb`, which is compared by its [key](crate::jsonb::key).
     Jsonb,
+    /// `uuid`. It is text, except that its database also reads other spellings of a constant.
+    Uuid,
+    /// `varchar`. It is text, except that its trailing blanks do not count beside a `char(n)`.
+    Varchar,
     /// A type whose order is not known.
     Opaque,
     /// A `numeric`, with what is known about the scales of its values.
@@ -55,6 +59,8 @@ impl SourceType {
             ("enum", list) => labels(list).map_or(Self::Opaque, Self::Enum),
             ("json", _) => Self::Json,
             ("jsonb", _) => Self::Jsonb,
+            ("uuid", _) => Self::Uuid,
+            ("varchar", _) => Self::Varchar,
             ("opaque", _) => Self::Opaque,
             ("numeric", "whole") => Self::Numeric(Scale::Whole),
             ("numeric", "mixed") => Self::Numeric(Scale::Mixed),
@@ -88,7 +94,9 @@ impl SourceType {
     /// Gives it to the type of a column of text, or of arrays of text.
     pub fn tagged(&self, data_type: &DataType) -> DataType {
         match data_type {
-            DataType::String if !matches!(self, Self::Numeric(_)) => self.data_type(),
+            DataType::String if !matches!(self, Self::Numeric(_)) && !self.is_plain_text() => {
+                self.data_type()
+            }
             DataType::Array(element) => DataType::array(self.tagged(element)),
             other => other.clone(),
         }
@@ -101,6 +109,11 @@ impl SourceType {
             _ if Self::of(data_type).is_some() => DataType::String,
             other => other.clone(),
         }
+    }
+
+    /// Whether all operations may take it for text, apart from the comparisons that are refused.
+    pub fn is_plain_text(&self) -> bool {
+        matches!(self, Self::Uuid | Self::Varchar)
     }
 
     /// Whether equal values always have the same text.
@@ -121,6 +134,8 @@ impl SourceType {
             Self::Enum(_) => "an enum",
             Self::Json => "a json",
             Self::Jsonb => "a jsonb",
+            Self::Uuid => "a uuid",
+            Self::Varchar => "a varchar",
             Self::Opaque => "a type that is not text",
             Self::Numeric(_) => "a numeric",
         };
@@ -163,6 +178,8 @@ impl fmt::Display for SourceType {
             }
             Self::Json => f.write_str("json"),
             Self::Jsonb => f.write_str("jsonb"),
+            Self::Uuid => f.write_str("uuid"),
+            Self::Varchar => f.write_str("varchar"),
             Self::Opaque => f.write_str("opaque"),
             Self::Numeric(Scale::Whole) => f.write_str("numeric(whole)"),
             Self::Numeric(Scale::Declared) => f.write_str("numeric(declared)"),

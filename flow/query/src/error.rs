@@ -171,6 +171,9 @@ fn without_internals(message: &str) -> String {
         return "a query cannot use a column of an outer table at this place; to expand an array, write unnest(…) in the select list"
             .to_owned();
     }
+    if message.starts_with("Physical plan does not support") && message.contains("<subquery>") {
+        return "this form of a correlated subquery is not supported; write it as a join, or use a window function".to_owned();
+    }
     match message.split_once(" You can use double quotes") {
         Some((start, rest)) if let Some((_, end)) = rest.split_once(SETTING) => {
             format!("{start}{}", end.trim_start_matches('.'))

@@ -114,23 +114,37 @@ fn name_of_kind(expr: &Expr) -> Option<String> {
     }
 }
 
-/// Lets `ORDER BY count` mean the result of `count(*)`, as in PostgreSQL.
-pub(crate) fn order_by_position(query: &mut Query) {
-    let names: Option<Vec<_>> = items(&query.body).iter().map(name_of_item).collect();
-    let order = query.order_by.as_mut().map(|it| &mut it.kind);
-    let (Some(names), Some(OrderByKind::Expressions(keys))) = (names, order) else {
+/// Lets a key of `ORDER BY` or `DISTINCT ON` name a result as in PostgreSQL, where `count` means
+/// `count(*)`, and parentheses mean nothing.
+pub(crate) fn resolve_key(key: &mut Expr, items: &[SelectItem]) {
+    while let Expr::Nested(inner) = key {
+        *key = std::mem::replace(&mut **inner, Expr::value(Value::Null));
+    }
+    let Expr::Identifier(name) = &*key else {
         return;
     };
-    for key in keys {
-        let Expr::Identifier(name) = &key.expr else {
-            continue;
+    // Beside `*`, the name of an input is ambiguous in PostgreSQL.
+    if items.iter().any(|it| matches!(it, SelectItem::Wildcard(_))) {
+        return;
+    }
+    let names = Vec::from_iter(items.iter().map(name_of_item));
+    let named = (0..names.len()).filter(|at| names[*at].as_ref() == Some(&name.value));
+    if let [at] = Vec::from_iter(named)[..]
+        && let SelectItem::UnnamedExpr(expr) = &items[at]
+        && !matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
+    {
+        *key = match names[..at].contains(&None) {
+            true => Expr::Identifier(Ident::with_quote('"', expr.to_string())),
+            false => Expr::value(Value::Number((at + 1).to_string(), false)),
         };
-        let named = (0..names.len()).filter(|at| names[*at] == name.value);
-        if let [at] = Vec::from_iter(named)[..]
-            && let SelectItem::UnnamedExpr(expr) = &items(&query.body)[at]
-            && !matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
-        {
-            key.expr = Expr::value(Value::Number((at + 1).to_string(), false));
+    }
+}
+
+/// Applies [`resolve_key`] to the order of a query.
+pub(crate) fn order_by_position(query: &mut Query) {
+    if let Some(OrderByKind::Expressions(keys)) = query.order_by.as_mut().map(|it| &mut it.kind) {
+        for key in keys {
+            resolve_key(&mut key.expr, items(&query.body));
         }
     }
 }

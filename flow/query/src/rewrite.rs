@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, DataType, Expr, Function, Ident, JoinOperator, ObjectName, Query, Select,
-    SelectItem, SetExpr, Statement, TableFactor, VisitorMut,
+    BinaryOperator, DataType, Distinct, Expr, Function, Ident, JoinOperator, ObjectName, Query,
+    Select, SelectItem, SetExpr, Statement, TableFactor, VisitorMut,
 };
 
 use crate::catalog::{DATABASE, DEFAULT_SCHEMA};
 use crate::key_catalogs::{KEY_CATALOGS, rejects_keys};
 use crate::postgres::SERVER_VERSION;
-use crate::result_names::{numbered, order_by_position};
+use crate::result_names::{numbered, order_by_position, resolve_key};
 use crate::syntax::{expression, parse_one, parts};
 use crate::system::PG_CATALOG;
 use crate::walk::walk_mut;
@@ -183,7 +183,14 @@ fn rewrite_query(query: &mut Query, empty: &[&str]) -> Result<()> {
 
 fn name_all_columns(body: &mut SetExpr) {
     match body {
-        SetExpr::Select(select) => name_columns(&mut select.projection),
+        SetExpr::Select(select) => {
+            if let Some(Distinct::On(keys)) = &mut select.distinct {
+                for key in keys {
+                    resolve_key(key, &select.projection);
+                }
+            }
+            name_columns(&mut select.projection);
+        }
         SetExpr::SetOperation { left, right, .. } => {
             name_all_columns(left);
             name_all_columns(right);

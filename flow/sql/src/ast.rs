@@ -187,6 +187,8 @@ pub(crate) struct Declared {
     pub(crate) members: Vec<Self>,
     /// The type as Flink prints it, with all lengths and without its own `NOT NULL`.
     pub(crate) summary: String,
+    /// Whether it, or its innermost element, is spelled `VARCHAR` rather than `TEXT` or `STRING`.
+    pub(crate) is_varchar: bool,
 }
 
 /// A query with its `WITH`, `ORDER BY` and `LIMIT` clauses.
@@ -403,6 +405,7 @@ impl Declared {
     /// A type without lengths, which takes NULL.
     pub(crate) fn plain(data_type: DataType) -> Self {
         Self {
+            is_varchar: false,
             summary: data_type.to_string(),
             data_type,
             length: None,

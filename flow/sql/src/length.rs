@@ -18,6 +18,7 @@ pub(crate) fn source_type(declared: &Declared) -> Option<String> {
     match (&declared.data_type, declared.length) {
         (DataType::String, Some((length, true))) => Some(format!("{PADDED}{length})")),
         (DataType::String, Some((length, false))) => Some(format!("varchar({length})")),
+        (DataType::String, None) if declared.is_varchar => Some("varchar".to_owned()),
         (DataType::Decimal(38, scale @ 18..=20), _) if declared.summary != PLAIN_NUMERIC => {
             Some(format!("numeric(38, {scale})"))
         }

@@ -105,6 +105,8 @@ fn key_as(source: &SourceType, expr: Expr, orders: bool) -> Result<Expr> {
         | SourceType::Enum(_)
         | SourceType::Opaque
         | SourceType::Json
+        | SourceType::Uuid
+        | SourceType::Varchar
         | SourceType::Numeric(_) => shown(expr),
     }?;
     if !is_literal {
@@ -184,7 +186,7 @@ fn fits(source: &SourceType, expr: &Expr) -> bool {
             | SourceType::Jsonb,
             None,
         ) => true,
-        (SourceType::Numeric(_), None) => false,
+        (SourceType::Numeric(_) | SourceType::Uuid | SourceType::Varchar, None) => false,
     }
 }
 

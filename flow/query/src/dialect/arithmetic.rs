@@ -9,7 +9,7 @@ use super::datum::Datum;
 use super::type_rules::Class::{self, Bool, Float, Int, Interval, Numeric, Other};
 use super::type_rules::{
     INTERVAL, SUMMAND, UNCONSTRAINED, common_integer, common_numeric, computed, decimal, digits,
-    has_variable_scale, portable_type,
+    has_variable_scale, portable_type, timestamp,
 };
 use super::{division_by_zero, out_of_range};
 use crate::Result;
@@ -106,6 +106,7 @@ pub(super) const OVERLOADS: &[Overload] = &[
     overload("dialect_greatest", &[Other], |it| it.types[0].clone(), |a| extreme(a, Ordering::Greater)).variadic(),
     overload("dialect_least", &[Other], |it| it.types[0].clone(), |a| extreme(a, Ordering::Less)).variadic(),
     // For the distances of a frame, which DataFusion adds to the digits of a column.
+    overload("dialect_one_scale", &[Class::Date], |_| timestamp(false), first),
     overload("dialect_one_scale", &[Other], ONE_SCALE, first),
     // For a recursive query, whose first rows decide the types of all.
     overload("dialect_any_scale", &[Other], ANY_SCALE, first),

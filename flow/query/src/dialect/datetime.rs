@@ -72,6 +72,7 @@ pub(super) const OVERLOADS: &[Overload] = &[
     overload("dialect_comparable", &[SPAN], |_| decimal(38, 0), |a| Ok(a[0].interval()?.length().into())),
     overload("dialect_ordered", &[SPAN], AS_SPAN, |a| a[0].interval()?.ordered()),
     overload("dialect_extract", &[Text, Other], EXTRACTED, |a| Ok(extract(a)?.into())),
+    overload("age", &[Timestamp, Timestamp], AS_SPAN, |a| Ok(age(&a[0], &a[1])?.into())),
     overload("date_part", &[Text, Other], FLOAT, date_part),
     overload("date_trunc", &[Text, Timestamp], AS_TIMESTAMP, truncate),
     overload("date_trunc", &[Text, Time], AS_SPAN, truncate_time),
@@ -260,6 +261,24 @@ fn difference(operands: &[Datum]) -> Result<Interval> {
         months: 0,
         days: micros / DAY_MICROS,
         micros: micros % DAY_MICROS,
+    })
+}
+
+/// Subtracts local times field by field. A borrowed month has the days of the earlier time's month.
+fn age(end: &Datum, start: &Datum) -> Result<Interval> {
+    if end.micros()? < start.micros()? {
+        return age(start, end).map(Interval::negate);
+    }
+    let (end, start) = (end.local_micros()?, start.local_micros()?);
+    let (last, first) = (civil(end)?, civil(start)?);
+    let month = |it: NaiveDateTime| i64::from(it.year()) * 12 + i64::from(it.month());
+    let micros = end.rem_euclid(DAY_MICROS) - start.rem_euclid(DAY_MICROS);
+    let days = i64::from(last.day()) - i64::from(first.day()) - i64::from(micros < 0);
+    let borrowed = i64::from(days < 0);
+    Ok(Interval {
+        months: month(last) - month(first) - borrowed,
+        days: days + borrowed * i64::from(first.num_days_in_month()),
+        micros: micros.rem_euclid(DAY_MICROS),
     })
 }
 

@@ -9,7 +9,7 @@ use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
     ColumnarValue, Expr, LogicalPlan, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature,
-    Volatility,
+    SortExpr, Volatility,
 };
 use datafusion::optimizer::AnalyzerRule;
 
@@ -18,11 +18,23 @@ const GROWTH_MAX: usize = 100;
 
 /// The function that returns its argument.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Fence(Signature);
+struct Fence(Signature, &'static str);
+
+/// Hides a sort key from the sorts of the other direction. DataFusion would reuse one of those, and
+/// pass the rows of a frame backwards.
+pub(super) fn fix_direction(key: &mut SortExpr) {
+    let name = if key.asc {
+        "dialect_ascending"
+    } else {
+        "dialect_descending"
+    };
+    let fence = ScalarUDF::new_from_impl(Fence(Signature::any(1, Volatility::Immutable), name));
+    key.expr = fence.call(vec![std::mem::take(&mut key.expr)]);
+}
 
 impl ScalarUDFImpl for Fence {
     fn name(&self) -> &'static str {
-        "dialect_fence"
+        self.1
     }
 
     fn signature(&self) -> &Signature {
@@ -67,7 +79,10 @@ impl AnalyzerRule for Fences {
             return Ok(plan);
         }
 
-        let fence = ScalarUDF::new_from_impl(Fence(Signature::any(1, Volatility::Volatile)));
+        let fence = ScalarUDF::new_from_impl(Fence(
+            Signature::any(1, Volatility::Volatile),
+            "dialect_fence",
+        ));
         let rewrite = |mut plan: LogicalPlan| {
             let names = NamePreserver::new(&plan);
             let wrap = |it: &mut Expr| {

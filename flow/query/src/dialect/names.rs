@@ -291,7 +291,32 @@ fn resolve_result(key: &mut Expr, items: &[SelectItem]) -> Result<()> {
             .parse::<usize>()
             .ok()
             .and_then(|it| exprs.nth(it.checked_sub(1)?));
-        *key = found.cloned().ok_or_else(|| unsupported("with DISTINCT ON, a position that is behind * or outside the results, rather than a name,"))?;
+        *key = found.cloned().ok_or_else(|| unsupported("in DISTINCT ON or a grouping set, a position that is behind * or outside the results, rather than a name,"))?;
+    }
+    Ok(())
+}
+
+/// A number in a grouping set means a result too.
+fn resolve_sets(key: &mut Expr, items: &[SelectItem]) -> Result<()> {
+    let (Expr::Rollup(sets) | Expr::Cube(sets) | Expr::GroupingSets(sets)) = key else {
+        return Ok(());
+    };
+    for member in sets.iter_mut().flatten() {
+        let mut result = member.clone();
+        resolve_result(&mut result, items)?;
+        // Each equal constant of the query would be taken for the key.
+        if matches!(result, Expr::Value(_)) {
+            return Err(unsupported(
+                "a constant in a grouping set, rather than a column of a subquery,",
+            ));
+        } else if matches!(member, Expr::Value(_)) {
+            if !can_repeat(&result) {
+                return Err(unsupported(
+                    "in a grouping set, the position of a subquery or a random value, rather than its alias,",
+                ));
+            }
+            *member = result;
+        }
     }
     Ok(())
 }
@@ -303,6 +328,7 @@ pub(super) fn resolve_select(select: &mut Select) -> Result<()> {
     resolve_distinct(select)?;
     if let GroupByExpr::Expressions(keys, _) = &mut select.group_by {
         for key in (keys.iter_mut()).filter(|it| !matches!(it, Expr::Identifier(_))) {
+            resolve_sets(key, &select.projection)?;
             replace_names(key, |name| {
                 aliased(&select.projection, name)
                     .map(|_| input_column(name, Expr::Identifier(name.clone())))

@@ -9,7 +9,9 @@ use datafusion::logical_expr::planner::{
     ExprPlanner, PlannerResult, RawAggregateExpr, RawBinaryExpr, RawFieldAccessExpr, RawScalarExpr,
     RawWindowExpr,
 };
-use datafusion::logical_expr::{Expr, ExprSchemable, GetFieldAccess, lit};
+use datafusion::logical_expr::{
+    Expr, ExprSchemable, GetFieldAccess, WindowFrame, WindowFrameBound, lit,
+};
 use datafusion::scalar::ScalarValue;
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 
@@ -20,6 +22,7 @@ use super::call::{Call, no_overload, resolve};
 use super::candidates::unify_candidates;
 use super::cast::Target;
 use super::dimensions::check_subscript;
+use super::fences::fix_direction;
 use super::numeric::Numeric;
 use super::strings::AS_TEXT;
 use super::text_types::TextType;
@@ -624,7 +627,9 @@ impl ExprPlanner for Planner {
                 {
                     let to = if own == Class::Date {
                         types[0].clone()
-                    } else if is_untyped(value) && compared == Class::Float {
+                    } else if is_untyped(value)
+                        && matches!(compared, Class::Float | Class::Timestamp)
+                    {
                         types[1].clone()
                     } else {
                         compared.default_type()
@@ -700,7 +705,12 @@ impl ExprPlanner for Planner {
         let name = raw.func_def.name();
         adapt_aggregate(name, &mut raw.args)?;
         if has_distance(&raw.window_frame) {
-            (raw.order_by.iter_mut()).for_each(|it| wrap("dialect_one_scale", &mut it.expr));
+            for key in &mut raw.order_by {
+                widen_for_distances(&mut key.expr, &raw.window_frame);
+            }
+        }
+        if ["array_agg", "string_agg"].contains(&name) {
+            raw.order_by.iter_mut().for_each(fix_direction);
         }
         let has_constants = ["lag", "lead", "nth_value"].contains(&name);
         if has_constants && raw.args.iter().skip(1).any(Expr::any_column_refs) {
@@ -710,6 +720,22 @@ impl ExprPlanner for Planner {
         }
         Ok(PlannerResult::Original(raw))
     }
+}
+
+/// DataFusion rounds the distances of a `RANGE` to the type of its key, so that has to hold them.
+fn widen_for_distances(key: &mut Expr, frame: &WindowFrame) {
+    for bound in [&frame.start_bound, &frame.end_bound] {
+        if let WindowFrameBound::Preceding(by) | WindowFrameBound::Following(by) = bound
+            && let Ok(Numeric {
+                scale: scale @ 1..=37,
+                ..
+            }) = Numeric::parse(&by.to_string())
+        {
+            let zero = ScalarValue::Decimal128(Some(0), scale as u8 + 1, scale as i8);
+            *key = call("+", vec![std::mem::take(key), lit(zero)]);
+        }
+    }
+    wrap("dialect_one_scale", key);
 }
 
 /// The bits of an integer's type.

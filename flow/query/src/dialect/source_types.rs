@@ -15,9 +15,10 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Operator, Projection, Subquery, lit};
 use datafusion::optimizer::AnalyzerRule;
 use flow_model::SourceType;
+use flow_model::dialect::{check_unpadded, check_uuid};
 
 use super::arrays::QUANTIFIED;
-use super::call::{INT, Overload, overload};
+use super::call::{Call, INT, Overload, overload};
 use super::datum::Datum;
 use super::distinct_values::SORTED;
 use super::duplicates::{expressions, show_original_keys};
@@ -30,10 +31,19 @@ use crate::provider::Provider;
 
 /// Gives the position of its first argument among the others.
 const POSITION: &str = "dialect_label_position";
-pub(super) const OVERLOADS: &[Overload] =
-    &[overload(POSITION, &[Class::Text], INT, |a| position(&a[0], &a[1..])).variadic()];
+/// Gives its argument, unless that ends with a blank.
+const UNPADDED: &str = "dialect_unpadded";
+pub(super) const OVERLOADS: &[Overload] = &[
+    overload(POSITION, &[Class::Text], INT, |a| position(&a[0], &a[1..])).variadic(),
+    overload(
+        UNPADDED,
+        &[Class::Other],
+        |it| it.types[0].clone(),
+        unpadded,
+    ),
+];
 /// The functions whose result consists of their arguments. An array has the source type of its elements.
-const CHOOSING: &str = "coalesce nvl min max any_value first_value last_value nth_value lag lead array_element array_slice array_agg make_array dialect_sorted";
+const CHOOSING: &str = "coalesce nvl min max any_value first_value last_value nth_value lag lead array_element array_slice array_agg make_array dialect_sorted dialect_ascending dialect_descending";
 /// The functions that ignore the case of a `citext`, besides those with patterns.
 const SEARCHING: [&str; 4] = ["strpos", "replace", "split_part", "translate"];
 
@@ -49,6 +59,32 @@ pub(super) fn position(value: &Datum, labels: &[Datum]) -> crate::Result<Datum> 
     found
         .map(|it| Datum::Int(it as i128))
         .ok_or_else(|| invalid(format!("'{label:.100}' is not a known label of its enum")))
+}
+
+fn unpadded(arguments: &[Datum]) -> crate::Result<Datum> {
+    match &arguments[0] {
+        text @ Datum::Text(_) => check_unpadded(text.text()?).map_err(invalid)?,
+        array @ Datum::Other(_) => {
+            for element in array.elements()? {
+                unpadded(&[element])?;
+            }
+        }
+        _ => {}
+    }
+    Ok(arguments[0].clone())
+}
+
+/// Checks the constants of an operand that is compared with a `uuid`.
+fn check_uuids(operand: &Expr, is_array: bool) -> Result<()> {
+    match operand {
+        Expr::Literal(value, _) => Ok(check_uuid(&value.to_string(), is_array).map_err(invalid)?),
+        Expr::ScalarFunction(it)
+            if it.name() == "make_array" || Call::target_of(operand).is_some() =>
+        {
+            it.args.iter().try_for_each(|it| check_uuids(it, is_array))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn refuse<T>(source: &SourceType, operation: &str) -> Result<T> {
@@ -77,7 +113,7 @@ fn column_types(plan: &LogicalPlan) -> Vec<Option<SourceType>> {
     let (columns, inputs) = (plan.schema().columns(), plan.inputs());
     let computed = |exprs: &[Expr]| {
         let scope = Scope::of(&inputs, &[]);
-        exprs.iter().map(|it| scope.type_of(it)).collect()
+        exprs.iter().map(|it| scope.origin(it)).collect()
     };
     match plan {
         LogicalPlan::TableScan(scan) => {
@@ -89,7 +125,10 @@ fn column_types(plan: &LogicalPlan) -> Vec<Option<SourceType>> {
             let fields = plan.schema().fields().iter();
             fields
                 .map(|it| {
-                    own(it.name()).filter(|_| *element_type(it.data_type()) == DataType::Utf8)
+                    own(it.name()).filter(|own| {
+                        *element_type(it.data_type()) == DataType::Utf8
+                            || matches!(own, SourceType::Padded(_))
+                    })
                 })
                 .collect()
         }
@@ -113,11 +152,15 @@ fn column_types(plan: &LogicalPlan) -> Vec<Option<SourceType>> {
                 let mut exprs = exprs.iter().filter(|it| it.try_as_col().is_none());
                 let made = exprs
                     .find(|it| column.relation.is_none() && it.qualified_name().1 == column.name);
-                scope.type_of(made.unwrap_or(&Expr::Column(column)))
+                scope.origin(made.unwrap_or(&Expr::Column(column)))
             };
             columns.into_iter().map(own).collect()
         }
     }
+}
+
+fn needs_keys(source: &SourceType) -> bool {
+    !source.is_plain_text() && !matches!(source, SourceType::Padded(_))
 }
 
 type Typed = (Column, Option<SourceType>);
@@ -140,7 +183,18 @@ impl<'a> Scope<'a> {
         }
     }
 
+    /// Returns the source type of a value that does not compare as its own type does.
     fn type_of(&self, expr: &Expr) -> Option<SourceType> {
+        self.origin(expr).filter(needs_keys)
+    }
+
+    fn origin(&self, expr: &Expr) -> Option<SourceType> {
+        if let Some(to) = Call::target_of(expr) {
+            return match Class::of(element_type(&to.data_type)) {
+                Class::Padded => Some(SourceType::Padded(None)),
+                _ => to.is_varchar().then_some(SourceType::Varchar),
+            };
+        }
         let find = |all: &[Typed], column: &Column| {
             let by_name = || {
                 all.iter()
@@ -155,7 +209,7 @@ impl<'a> Scope<'a> {
         let (name, arguments) = match expr {
             Expr::Column(column) => return find(&self.own, column),
             Expr::OuterReferenceColumn(_, column) => return find(self.outer, column),
-            Expr::Alias(it) => return self.type_of(&it.expr),
+            Expr::Alias(it) => return self.origin(&it.expr),
             Expr::ScalarSubquery(it) => return column_types(&it.subquery).pop()?,
             Expr::Case(case) => {
                 let results = case.when_then_expr.iter().map(|it| &it.1);
@@ -178,19 +232,55 @@ impl<'a> Scope<'a> {
     /// Beside text, a `citext` is text.
     fn common_type<'e>(&self, exprs: impl Iterator<Item = &'e Expr>) -> Option<SourceType> {
         let typed = exprs.filter(|it| !matches!(it, Expr::Literal(..) | Expr::Placeholder(_)));
-        let types = Vec::from_iter(typed.map(|it| self.type_of(it)));
-        let first = types.iter().flatten().next().cloned();
-        first.filter(|it| *it != SourceType::Caseless || !types.contains(&None))
+        let types = Vec::from_iter(typed.map(|it| self.origin(it)));
+        let first = types
+            .iter()
+            .flatten()
+            .min_by_key(|it| !needs_keys(it))
+            .cloned();
+        first.filter(|it| {
+            *it != SourceType::Caseless
+                || types.iter().all(|it| it.as_ref().is_some_and(needs_keys))
+        })
     }
 
     fn is_caseless(&self, expr: &Expr) -> bool {
         self.type_of(expr) == Some(SourceType::Caseless)
     }
 
+    /// Whether it is a `char(n)`, which the planner may have converted to text for a comparison.
+    fn is_padded(&self, expr: &Expr) -> bool {
+        matches!(self.origin(expr), Some(SourceType::Padded(_)))
+            || matches!(expr, Expr::ScalarFunction(it) if Call::target_of(expr).is_some() && self.is_padded(&it.args[0]))
+    }
+
+    /// Refuses the comparisons in which a `uuid` or a `varchar` differs from text.
+    fn check_plain_text(&self, operands: &mut [&mut Expr], has_array: bool) -> Result<()> {
+        let has_uuid = operands
+            .iter()
+            .any(|it| self.origin(it) == Some(SourceType::Uuid));
+        let has_padded = operands.iter().any(|it| self.is_padded(it));
+        for operand in operands {
+            if has_uuid {
+                check_uuids(operand, has_array)?;
+            }
+            if has_padded && self.origin(operand) == Some(SourceType::Varchar) {
+                wrap(UNPADDED, operand);
+            }
+        }
+        Ok(())
+    }
+
     /// Corrects operands that are compared with each other.
-    fn compare(&self, operands: Vec<&mut Expr>, orders: bool) -> Result<()> {
-        let Some(source) = self.common_type(operands.iter().map(|it| &**it)) else {
-            return Ok(());
+    fn compare(&self, mut operands: Vec<&mut Expr>, orders: bool) -> Result<()> {
+        let Some(source) = self
+            .common_type(operands.iter().map(|it| &**it))
+            .filter(needs_keys)
+        else {
+            return match operands.len() {
+                1 => Ok(()),
+                _ => self.check_plain_text(&mut operands, false),
+            };
         };
 
         operands
@@ -211,7 +301,7 @@ impl<'a> Scope<'a> {
         };
         // The value's own names could be taken for the subquery's column.
         let (mut column, stand_in) = (Expr::Column(column.clone()), Column::from_name(POSITION));
-        scope.own.push((stand_in.clone(), self.type_of(value)));
+        scope.own.push((stand_in.clone(), self.origin(value)));
         let mut compared = if value.as_literal().is_some() {
             value.clone()
         } else {
@@ -221,6 +311,8 @@ impl<'a> Scope<'a> {
         if let Expr::ScalarFunction(key) = &mut compared {
             key.args[0] = std::mem::take(value);
             *value = compared;
+        }
+        if column.try_as_col().is_none() {
             let keys = Projection::try_new(vec![column], Arc::clone(&rows.subquery))?;
             rows.subquery = Arc::new(LogicalPlan::Projection(keys));
         }
@@ -322,7 +414,12 @@ impl<'a> Scope<'a> {
                 Some(source) if it.args[1] != lit("") => return refuse(&source, "ordering"),
                 _ => {}
             },
-            Expr::ScalarFunction(it) => self.check_function(it)?,
+            Expr::ScalarFunction(it) => {
+                self.check_function(it)?;
+                if [QUANTIFIED, "@>", "<@", "&&"].contains(&it.name()) {
+                    self.check_plain_text(&mut Vec::from_iter(&mut it.args), true)?;
+                }
+            }
             Expr::AggregateFunction(it) => self.correct_aggregate(it)?,
             Expr::WindowFunction(it) => {
                 if let ("min" | "max", [value]) = (it.fun.name(), &it.params.args[..])
@@ -352,11 +449,11 @@ impl<'a> Scope<'a> {
             }
             LogicalPlan::Join(join) => {
                 for (left, right) in &mut join.on {
-                    if join.null_equality == NullEquality::NullEqualsNull && self.is_caseless(left)
-                    {
+                    if join.null_equality != NullEquality::NullEqualsNull {
+                        self.compare(vec![left, right], false)?;
+                    } else if self.is_caseless(left) {
                         return refuse(&SourceType::Caseless, "INTERSECT or EXCEPT");
                     }
-                    self.compare(vec![left, right], false)?;
                 }
                 false
             }

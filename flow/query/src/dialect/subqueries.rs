@@ -19,9 +19,9 @@ use datafusion::optimizer::AnalyzerRule;
 use super::call::{Overload, overload};
 use super::datum::Datum;
 use super::duplicates::columns;
-use super::invalid;
 use super::planner::wrap;
 use super::type_rules::{Class, element_type};
+use super::{invalid, unsupported};
 
 const ONLY: &str = "dialect_only_element";
 const NUMBER: &str = "dialect_row_number";
@@ -161,6 +161,27 @@ fn aggregate_scalar(mut expr: Expr) -> Result<Transformed<Expr>> {
     Ok(Transformed::yes(expr))
 }
 
+/// Whether a plan removes duplicates after it has compared with the enclosing query other than by `=`.
+/// DataFusion would remove them first, and so keep one for each value that passes.
+fn repeats_rows(plan: &LogicalPlan, is_distinct: bool) -> bool {
+    let is_unequal = |it: Expr| it.contains_outer() && it.any_column_refs() && sides(it).is_none();
+    if is_distinct
+        && let LogicalPlan::Filter(filter) = plan
+        && split_conjunction_owned(filter.predicate.clone())
+            .into_iter()
+            .any(is_unequal)
+    {
+        return true;
+    }
+    let is_distinct =
+        is_distinct || matches!(plan, LogicalPlan::Distinct(_) | LogicalPlan::Aggregate(_));
+    // A lateral join further down is checked by itself.
+    let mut inputs = plan.inputs().into_iter();
+    inputs.any(|it| {
+        !(is_distinct && matches!(it, LogicalPlan::Subquery(_))) && repeats_rows(it, is_distinct)
+    })
+}
+
 /// The rule that does so.
 #[derive(Debug)]
 pub(super) struct Subqueries;
@@ -172,6 +193,9 @@ impl AnalyzerRule for Subqueries {
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
         let rewrite = |plan: LogicalPlan| {
+            if matches!(&plan, LogicalPlan::Join(join) if repeats_rows(&join.right, false)) {
+                return Err(unsupported("a LATERAL subquery with DISTINCT or an aggregate that compares with the enclosing query other than by =, rather than a join with DISTINCT or GROUP BY on top,").into());
+            }
             if let LogicalPlan::Limit(limit) = &plan
                 && let Some(rows) = limited(&limit.input, limit)
             {

@@ -5,10 +5,10 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, BinaryOperator, CeilFloorKind, DateTimeField, Expr, Function, FunctionArg,
-    FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, Interval, LimitClause,
-    NamedWindowExpr, ObjectName, OrderByExpr, Query, Select, SelectItem, SetExpr, Statement,
-    TableAlias, TableAliasColumnDef, TableFactor, UnaryOperator, Value, Values, VisitorMut,
-    WindowFrameBound, WindowSpec, WindowType,
+    FunctionArgExpr, FunctionArgumentClause, FunctionArgumentList, FunctionArguments, Ident,
+    Interval, LimitClause, NamedWindowExpr, ObjectName, OrderByExpr, Query, Select, SelectItem,
+    SetExpr, Statement, TableAlias, TableAliasColumnDef, TableFactor, UnaryOperator, Value, Values,
+    VisitorMut, WindowFrameBound, WindowSpec, WindowType,
 };
 
 use super::aggregates::{OF_ONE, OF_TWO};
@@ -630,6 +630,15 @@ fn translate_function(function: &mut Function) -> Option<Expr> {
     if let Some(WindowType::WindowSpec(window)) = &mut function.over {
         restore_bounds(window);
     }
+    if let FunctionArguments::List(list) = &mut function.args {
+        for clause in &mut list.clauses {
+            // A number is a constant here. DataFusion takes it for an argument, so it may only break ties.
+            if let FunctionArgumentClause::OrderBy(keys) = clause {
+                let numbers = Vec::from_iter(keys.extract_if(.., |it| is_number(&it.expr)));
+                keys.extend(numbers);
+            }
+        }
+    }
     if name == "percentile_cont" || name == "quantile_cont" {
         return Some(percentile(function));
     }
@@ -674,6 +683,7 @@ fn translate_function(function: &mut Function) -> Option<Expr> {
         ("ntile", _) => return Some(cast(Expr::Function(original), "int")),
         ("ceiling", [value]) => return Some(call("ceil", [take(value)])),
         ("localtimestamp", []) => return Some(cast(call("now", []), "timestamp")),
+        ("age", [value]) => return Some(call("age", [call("current_date", []), take(value)])),
         ("date", [value]) => return Some(cast(take(value), "date")),
         ("mod", [left, right]) => {
             let (left, right) = (Box::new(take(left)), Box::new(take(right)));

@@ -72,6 +72,7 @@ fn source_type(schema: &Json) -> Option<SourceType> {
         | "time.Interval"
         | "data.Enum"
         | "data.EnumSet" => Some(SourceType::Opaque),
+        "data.Uuid" => Some(SourceType::Uuid),
         // It also stands for PostgreSQL's `json`, which has no equality of its own.
         "data.Json" => Some(SourceType::Jsonb),
         _ => propagated_type(schema).or_else(|| source_type(schema.get("items")?)),
@@ -86,6 +87,7 @@ fn propagated_type(schema: &Json) -> Option<SourceType> {
     // The name can have a schema and quotes, and that of an array starts with an underscore.
     match name.rsplit('.').next()?.trim_matches(['"', '_']) {
         "BPCHAR" | "CHAR" | "NCHAR" => Some(SourceType::Padded(None)),
+        "VARCHAR" => Some(SourceType::Varchar),
         "CITEXT" => Some(SourceType::Caseless),
         "INET" | "CIDR" => Some(SourceType::Opaque),
         _ => None,
@@ -161,7 +163,7 @@ impl Newest {
         let of_column = |column: &Column| {
             let mut rows = rows.iter().flatten();
             let source = source_type(rows.find_map(|it| member_schema(it, &column.name))?)?;
-            let is_text = source.tagged(&column.data_type) != column.data_type;
+            let is_text = SourceType::Opaque.tagged(&column.data_type) != column.data_type;
             is_text.then(|| (column.name.clone(), source.to_string()))
         };
         typed.columns.iter().filter_map(of_column).collect()
@@ -302,7 +304,7 @@ mod tests {
         };
         assert_eq!(
             json!(Newest::default().source_types(&table, &table)),
-            json!({"doc": "jsonb", "code": "bpchar", "mail": "citext", "made": "opaque", "moods": "opaque"})
+            json!({"doc": "jsonb", "code": "bpchar", "mail": "citext", "made": "opaque", "moods": "opaque", "id": "uuid", "note": "varchar"})
         );
     }
 }

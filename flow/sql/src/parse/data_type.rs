@@ -143,6 +143,7 @@ impl Parser {
                 required_elements,
                 members: types,
                 summary: summary.clone(),
+                is_varchar: upper == "VARCHAR",
             }];
             summary = format!("ARRAY<{summary}{element}>");
             (data_type, length) = (DataType::array(data_type), None);
@@ -156,6 +157,7 @@ impl Parser {
             members: types,
             required_elements,
             summary,
+            is_varchar: upper == "VARCHAR",
         })
     }
 

@@ -265,6 +265,9 @@ impl Parser {
                     .map_or_else(|items| call("ROW", items), |[only]| only),
                 None if self.is_call() => self.function()?,
                 None if !self.is_name() => return self.expected("an expression"),
+                None if self.is_lenient && self.is("PI .") => {
+                    leaf(TermKind::Name(self.name()?.text))
+                }
                 None => match self.eat_any(NILADIC) {
                     Some(name) => call(name, Vec::new()),
                     None => leaf(TermKind::Name(self.name()?.text)),

@@ -104,7 +104,7 @@ impl Planner<'_> {
                 .iter_mut()
                 .zip(self.identity(written.node))
             {
-                second.cluster.mixed_scales.rename(&item.0, &name);
+                second.cluster.rename(&item.0, &name);
                 item.0 = name;
             }
             planned.node = second.project(planned.node, items);

@@ -77,6 +77,7 @@ pub(crate) struct Cluster {
     /// The names with capitals that the tables so far also have in lower case.
     pub(super) case_twins: std::collections::BTreeSet<String>,
     pub(super) mixed_scales: super::scales::MixedScales,
+    pub(super) plain_text: super::plain_text::PlainText,
     /// The sinks of the statements that were [exact](Self::is_exact).
     pub(super) exact_sinks: Vec<usize>,
     /// The columns of the latest result that have a source type.
@@ -84,6 +85,12 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
+    /// Notes that a column is also known by another name.
+    pub(super) fn rename(&mut self, old: &str, new: &str) {
+        self.mixed_scales.rename(old, new);
+        self.plain_text.rename(old, new);
+    }
+
     pub(super) fn note_metadata(&mut self, parser: &Parser) {
         self.names_metadata |= parser.has_name(|it| crate::catalog::METADATA_COLUMNS.contains(&it));
     }
@@ -334,7 +341,7 @@ impl Planner<'_> {
             .cluster
             .imported
             .values()
-            .any(|it| !it.source_types.is_empty());
+            .any(|it| it.source_types.iter().any(|it| !it.1.is_plain_text()));
         if self.cluster.has_exact_rules || self.cluster.rules == Rules::Flink || !has_types {
             return;
         }

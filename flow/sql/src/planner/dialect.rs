@@ -66,6 +66,45 @@ fn temporal_name(data_type: &DataType) -> Option<&'static str> {
     }
 }
 
+/// Returns the [name](temporal_name) of the type to which the others convert. The names of dates and
+/// timestamps sort in that order.
+fn widest_temporal<'a>(exprs: impl Iterator<Item = &'a Expr>) -> Option<&'static str> {
+    exprs.filter_map(|it| temporal_name(&it.data_type)).max()
+}
+
+/// Whether the engine has the operation, but with another result than PostgreSQL.
+fn differs_in_engine(term: &Term, args: &[Expr]) -> bool {
+    match (&term.kind, args) {
+        // PostgreSQL keeps 6 or 15 digits.
+        (TermKind::Cast(to, false), [value]) => {
+            value.data_type.is_approximate() && matches!(to.data_type, DataType::Decimal(..))
+        }
+        // Its result has the type in which the two are compared.
+        (_, [a, b]) if term.function() == "NULLIF" => match &b.data_type {
+            DataType::Decimal(..) => a.data_type.is_integer(),
+            DataType::String => matches!(SourceType::of(&a.data_type), Some(SourceType::Padded(_))),
+            other => other.is_approximate() && a.data_type.digits().is_some(),
+        },
+        _ => false,
+    }
+}
+
+/// Returns the column that a bare `pi` names. The parser has read it as Flink's constant.
+fn column_pi(scope: &Scope, term: &Term) -> Option<Term> {
+    if !matches!(&term.kind, TermKind::Call(call) if call.name == "PI" && call.written.is_none()) {
+        return None;
+    }
+    let mut columns = scope
+        .bindings
+        .iter()
+        .chain(scope.outer.iter().flat_map(|it| &it.bindings));
+    let column = columns.find(|it| it.name.eq_ignore_ascii_case("pi"))?;
+    Some(Term {
+        kind: TermKind::Name(column.name.clone()),
+        ..term.clone()
+    })
+}
+
 /// Returns a literal with an exponent as the `numeric` that it is in a query, if a column can hold it.
 fn exact_literal(expr: &Expr) -> Option<Expr> {
     let value = expr
@@ -183,6 +222,8 @@ impl Planner<'_> {
     pub(super) fn operand(&mut self, scope: &mut Scope, term: &Term) -> Result<Operand> {
         if let Some(test) = null_test(term) {
             return self.tested(scope, term, test);
+        } else if let Some(column) = column_pi(scope, term) {
+            return self.operand(scope, &column);
         }
         let is_plain = match &term.kind {
             TermKind::Call(call) => {
@@ -248,6 +289,10 @@ impl Planner<'_> {
         {
             args.iter_mut().for_each(|it| it.form = None);
         }
+        self.cluster
+            .plain_text
+            .check(term, &mut args)
+            .at(term.position)?;
         self.type_literals(name, term, &mut args)
             .at(term.position)?;
         let (expr, is_writable) = self
@@ -303,10 +348,11 @@ impl Planner<'_> {
     fn type_literals(&self, name: &str, term: &Term, args: &mut [Operand]) -> Result<(), String> {
         let compares = COMPARISONS.contains(&name)
             || ["IN", "NULLIF", "IS DISTINCT FROM", "COALESCE", "CASE"].contains(&name);
-        let to = args
-            .iter()
-            .filter(|_| compares)
-            .find_map(|it| temporal_name(&it.expr.data_type));
+        let mut exprs = args.iter().filter(|_| compares).map(|it| &it.expr);
+        let to = match name {
+            "IN" => exprs.find_map(|it| temporal_name(&it.data_type)),
+            _ => widest_temporal(exprs),
+        };
         for (arg, term) in args.iter_mut().zip(&term.args) {
             if let (Some(to), TermKind::Literal(_), DataType::String) =
                 (to, &term.kind, &arg.expr.data_type)
@@ -320,7 +366,7 @@ impl Planner<'_> {
 
     /// Gives text the type of a date or a time beside it, and a `TIME` that of a computed time.
     pub(super) fn align_times(&self, exprs: &mut [Expr]) -> Result<(), String> {
-        let to = exprs.iter().find_map(|it| temporal_name(&it.data_type));
+        let to = widest_temporal(exprs.iter());
         if let (Some(to), Some(_)) = (to, self.cluster.dialect()) {
             for expr in exprs
                 .iter_mut()
@@ -372,6 +418,7 @@ impl Planner<'_> {
                 || !matches!(term.kind, TermKind::Call(_)));
         let prefers_own = is_opaque
             || (!takes_rows
+                && !differs_in_engine(term, &exprs)
                 && (keeps_time
                     || !self.cluster.keeps_decimals()
                     || (is_own_operator && !is_lossy)));

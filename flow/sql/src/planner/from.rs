@@ -251,7 +251,7 @@ error
             }
             (names, columns, ..) => {
                 for (column, name) in columns.iter_mut().zip(names) {
-                    self.cluster.mixed_scales.rename(&column.name, &name.text);
+                    self.cluster.rename(&column.name, &name.text);
                     column.name.clone_from(&name.text);
                 }
             }
@@ -261,6 +261,9 @@ error
             && self.mixes_scales(term, &first.expr)
         {
             self.cluster.mixed_scales.names.push(first.name.clone());
+        }
+        if let (TableRef::Unnest(term, _), Some(first)) = (&item.table, columns.first()) {
+            self.cluster.plain_text.select(term, &first.name);
         }
         if let Some(table) = item.name() {
             columns

@@ -256,7 +256,7 @@ impl Planner<'_> {
     pub(super) fn rename(&mut self, input: usize, names: &[Name]) -> Result<usize> {
         let input = self.assume_width(input, names.len());
         for (old, new) in self.plan.nodes[input].columns.iter().zip(names) {
-            self.cluster.mixed_scales.rename(&old.name, &new.text);
+            self.cluster.rename(&old.name, &new.text);
         }
         match names {
             [] => Ok(input),

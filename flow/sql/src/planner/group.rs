@@ -7,7 +7,7 @@ use flow_plan::{AGGREGATES, Aggregate, Clock, Keyed, Operator, Position, Reducer
 use super::Planner;
 use super::bind::{OUTER, Scope, UNGROUPED};
 use super::graph::{Named, forget_time, plain};
-use super::grouping_sets::{grouping, number};
+use super::grouping_sets::{check_sets, grouping, number};
 use super::rewrite::{all_of, as_column, null, parts, renumber, truth};
 use super::subquery::correlation_keys;
 use crate::ast::{Call, Order, Select, Term, TermKind, Window};
@@ -167,6 +167,9 @@ impl Planner<'_> {
         }
         let common = (0..items.len()).collect();
         let sets = self.sets(scope, &written, input, &mut items)?;
+        if self.cluster.is_exact() && sets.len() > 1 {
+            check_sets(scope, &sets, &items).at(position)?;
+        }
         let sets = self.arranged(sets.iter().map(|set| set | &common).collect());
         let keys = items.clone();
         if sets.len() > 1 {
@@ -198,6 +201,13 @@ impl Planner<'_> {
                         &sets,
                         &Expr::column(keys.len(), DataType::BigInt),
                         &arguments,
+                    )
+                    // PostgreSQL's type, whose sum is an integer too.
+                    .and_then(
+                        |bits| match self.cluster.is_exact() && arguments.len() < 32 {
+                            true => flow_expr::cast(bits, &DataType::Int, None, false),
+                            false => Ok(bits),
+                        },
                     )
                     .at(term.position)?
                 }

@@ -44,6 +44,22 @@ pub(super) fn grouping(sets: &Sets, set: &Expr, arguments: &[usize]) -> Result<E
     flow_expr::call("CASE", branches)
 }
 
+/// Fails for the sets whose rows would differ from PostgreSQL's.
+pub(super) fn check_sets(scope: &Scope, sets: &Sets, keys: &[Named]) -> Result<(), &'static str> {
+    let is_left_out = |at: usize| sets.iter().any(|it| !it.contains(&at));
+    // Each equal constant of the query would be taken for the key.
+    if (0..keys.len()).any(|at| keys[at].1.as_literal().is_some() && is_left_out(at)) {
+        return Err(
+            "a constant in a grouping set, rather than a column of a subquery, is not supported",
+        );
+    } else if !scope.correlation.is_empty() && sets.iter().any(BTreeSet::is_empty) {
+        return Err(
+            "a correlated subquery cannot have a grand total among its grouping sets; compute the total in a subquery of its own",
+        );
+    }
+    Ok(())
+}
+
 impl Planner<'_> {
     /// Sorts the sets, so the empty ones come first. PostgreSQL repeats the groups of a repeated set, and
     /// Flink does not.

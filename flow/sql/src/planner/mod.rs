@@ -30,6 +30,7 @@ mod new_table;
 mod null_tests;
 mod over;
 mod pattern;
+mod plain_text;
 mod record_columns;
 mod result_table;
 mod rewrite;
@@ -144,6 +145,7 @@ impl<'a> Planner<'a> {
             .any(|it| matches!(it, catalog::Entry::View(_)))
         {
             self.cluster.mixed_scales = Default::default();
+            self.cluster.plain_text = Default::default();
         }
         self.creates_table = matches!(statement, Statement::Create { .. });
         self.names_columns = self.cluster.rules != Rules::Flink;

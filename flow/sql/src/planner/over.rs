@@ -13,6 +13,14 @@ use super::rewrite::{as_column, as_int, difference_bounds, parts, renumber};
 use crate::ast::{Name, Order, Term, Window};
 use crate::{At, Result, fail};
 
+const ORDER_SENSITIVE: [&str; 5] = [
+    "ARRAY_AGG",
+    "STRING_AGG",
+    "FIRST_VALUE",
+    "LAST_VALUE",
+    "NTH_VALUE",
+];
+
 pub(super) fn sort_keys(order: &[Order], columns: &[usize]) -> Vec<SortKey> {
     order
         .iter()
@@ -127,9 +135,11 @@ impl Planner<'_> {
                 .iter()
                 .chain(order.iter().map(|order| &order.term)),
         )?;
-        // Without an order all rows are peers, so only what counts single rows sees theirs.
+        // Without an order all rows are peers, so only what counts or lists single rows sees theirs.
+        let sees_order = !scope.order.is_empty() && ORDER_SENSITIVE.contains(&term.function());
         let inherits = order.is_empty()
-            && (["ROW_NUMBER", "LAG", "LEAD"].contains(&term.function())
+            && (sees_order
+                || ["ROW_NUMBER", "LAG", "LEAD"].contains(&term.function())
                 || (!ignores_frame && matches!(frame, Some(Frame::Rows(_)))));
         if inherits {
             exprs.extend(self.inherited_keys(scope, input));
@@ -169,6 +179,8 @@ impl Planner<'_> {
         };
         let frame = if ignores_frame {
             Frame::Rows(None)
+        } else if inherits && !matches!(frame, Some(Frame::Rows(_))) {
+            Frame::Whole
         } else {
             frame.unwrap_or(Frame::Range(None))
         };

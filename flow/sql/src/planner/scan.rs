@@ -157,10 +157,12 @@ impl Planner<'_> {
             let normalize = self.keyed(&[node], vec![key], Keyed::Normalize);
             node = self.add(normalize);
         }
-        for (name, expr) in items.iter_mut().filter(|_| self.cluster.is_exact()) {
+        let is_exact = self.cluster.is_exact();
+        for (name, expr) in items.iter_mut().filter(|_| is_exact) {
             let source = definition.source_types.iter().find(|it| it.0 == *name);
             if let Some((_, source)) = source {
                 expr.data_type = source.tagged(&expr.data_type);
+                self.cluster.plain_text.add(name, source);
             }
         }
         let mixed =

@@ -12,7 +12,7 @@ use super::inherited_order::Sorted;
 use super::over::sort_keys;
 use super::result_table::Star;
 use super::rewrite::{renumber, truth, unify};
-use super::standard::{column_name, with_named_groups};
+use super::standard::{column_name, named_choice, with_named_groups};
 use super::subquery::{Subquery, correlation_columns};
 use crate::ast::{Body, Order, Query, Select, TableRef, Term, TermKind};
 use crate::{At, Result, fail};
@@ -112,7 +112,10 @@ impl Planner<'_> {
             }
             body => self.body(body, &query.order, query.position, outer)?,
         };
-        let empty_result = self.empty_result(&scope, &items, query.position)?;
+        let skips_total = self.cluster.is_exact() && (query.limit == Some(0) || query.offset > 0);
+        let empty_result = self
+            .empty_result(&scope, &items, query.position)?
+            .filter(|_| !skips_total);
         let (width, mut columns) = (items.len(), Vec::new());
         let distinct_on = match &query.body {
             Body::Select(select) => &select.distinct_on[..],
@@ -130,7 +133,13 @@ impl Planner<'_> {
                 }
                 Some(column) => column,
                 None => {
-                    let expr = self.bind(&mut scope, term)?;
+                    let choice = match &query.body {
+                        Body::Select(select) if self.cluster.is_exact() => {
+                            named_choice(select, term)
+                        }
+                        _ => None,
+                    };
+                    let expr = self.bind(&mut scope, choice.unwrap_or(term))?;
                     self.place(scope.rows(query.position)?, &mut items, expr)
                 }
             });
@@ -394,7 +403,19 @@ impl Planner<'_> {
                 .iter()
                 .any(|it| it.data_type == DataType::Float)
         };
-        if self.cluster.is_exact() && inputs.len() > 2 && inputs.iter().any(has_real) {
+        // Likewise, a quoted literal can become a date before it becomes a timestamp.
+        let mixes_times = |pair: &[usize]| {
+            let mut columns = self
+                .node(pair[0])
+                .columns
+                .iter()
+                .zip(&self.node(pair[1]).columns);
+            columns.any(|(a, b)| a.data_type != b.data_type && b.data_type.is_timestamp())
+        };
+        if self.cluster.is_exact()
+            && inputs.len() > 2
+            && (inputs.iter().any(has_real) || inputs.windows(2).any(mixes_times))
+        {
             return inputs[1..]
                 .iter()
                 .try_fold(inputs[0], |left, right| self.union(&[left, *right]));
@@ -487,8 +508,9 @@ impl Planner<'_> {
         scope.outer = None;
         self.group(&mut scope, select, order, position)?;
         self.restrict(&mut scope, select.having.as_ref())?;
-        // Windows are computed before the rows are multiplied.
-        scope.may_multiply = !select.items.iter().any(|it| has_window(&it.0));
+        // Windows and `DISTINCT ON` are computed before the rows are multiplied.
+        scope.may_multiply =
+            select.distinct_on.is_empty() && !select.items.iter().any(|it| has_window(&it.0));
         let (mut items, mut mixed) = (Vec::new(), Vec::new());
         for (term, alias) in &select.items {
             let name = match (alias, &term.kind) {
@@ -504,19 +526,31 @@ impl Planner<'_> {
             };
             let expr = self.bind(&mut scope, term)?;
             mixed.extend(self.mixes_scales(term, &expr).then(|| name.clone()));
+            self.cluster.plain_text.select(term, &name);
             items.push((name, expr));
         }
         self.cluster.mixed_scales.names.append(&mut mixed);
         scope.may_multiply = false;
+        // A number must not give a repeated name that of a later column.
+        let written = Vec::from_iter(
+            items
+                .iter()
+                .filter(|_| self.cluster.is_exact())
+                .map(|it| it.0.clone()),
+        );
         let mut taken = std::collections::BTreeSet::new();
-        for (name, _) in items.iter_mut().filter(|_| !self.cluster.reading.is_folded) {
-            let mut candidates =
-                std::iter::once(name.clone()).chain((0..).map(|number| format!("{name}{number}")));
+        let is_folded = self.cluster.reading.is_folded;
+        for (name, _) in items.iter_mut().filter(|_| !is_folded) {
+            let mut candidates = std::iter::once(name.clone()).chain(
+                (0..)
+                    .map(|number| format!("{name}{number}"))
+                    .filter(|it| !written.contains(it)),
+            );
             let free = candidates
                 .find(|candidate| taken.insert(candidate.clone()))
                 .expect("the candidates never end");
             if free != *name {
-                self.cluster.mixed_scales.rename(name, &free);
+                self.cluster.rename(name, &free);
                 *name = free;
             }
         }

@@ -2,7 +2,7 @@
 //! and a query give the same results. If that is not possible, it reports the cause.
 
 use flow_expr::{Expr, numeric, source_types, standard};
-use flow_model::{DataType, Scale, SourceType};
+use flow_model::{DataType, Scale, SourceType, Value};
 use flow_plan::{Aggregate, Reducer};
 
 use super::Planner;
@@ -46,6 +46,27 @@ pub(super) fn with_named_groups(select: &Select, is_column: impl Fn(&str) -> boo
         }
     }
     resolved
+}
+
+/// Returns the result without an alias that a name in `ORDER BY` means, because PostgreSQL names a
+/// `CASE` after its `ELSE`.
+pub(super) fn named_choice<'a>(select: &'a Select, key: &Term) -> Option<&'a Term> {
+    fn core(term: &Term) -> Option<&String> {
+        match &term.kind {
+            TermKind::Name(name) | TermKind::Member(name) => Some(name),
+            TermKind::Cast(..) => core(term.args.first()?),
+            _ => core(term.args.last().filter(|_| term.function() == "CASE")?),
+        }
+    }
+    let TermKind::Name(name) = &key.kind else {
+        return None;
+    };
+    let mut items = select.items.iter();
+    Some(
+        &items
+            .find(|it| it.1.is_none() && core(&it.0) == Some(name))?
+            .0,
+    )
 }
 
 /// A name that a schema can have, for a result column without an alias.
@@ -103,6 +124,9 @@ impl Planner<'_> {
     /// Binds a call that the statement implies, such as the comparison of `USING` or `IN`.
     pub(super) fn implied(&self, name: &str, mut args: Vec<Expr>) -> Result<Expr, String> {
         self.align_times(&mut args)?;
+        if self.cluster.is_exact() && name != "COALESCE" {
+            self.cluster.plain_text.check_implied(&mut args)?;
+        }
         if self.cluster.is_exact() && name == "COALESCE" {
             numeric::unify(&mut args)?;
         } else if self.cluster.is_exact()
@@ -167,6 +191,12 @@ impl Planner<'_> {
         use Reducer as R;
         if matches!(reducer, R::Lag | R::Lead) {
             self.align_times(args)?;
+            let is_fixed = |it: &Expr| matches!(it.as_literal(), Some(Value::Int(0..)));
+            if self.cluster.is_exact() && !args.get(1).is_none_or(is_fixed) {
+                return Err(format!(
+                    "the offset of {name} must be a constant that is not negative; choose between calls of LAG or LEAD with CASE"
+                ));
+            }
         }
         match (reducer, &mut *args) {
             _ if self.cluster.rules == Rules::Flink => {}
@@ -276,6 +306,11 @@ impl Planner<'_> {
             if let Some(source) = SourceType::within(&expr.data_type) {
                 self.cluster.result_types.push((name.clone(), source));
                 expr.data_type = SourceType::untagged(&expr.data_type);
+            } else if is_stored && *super::scales::element(&expr.data_type) == DataType::String {
+                let source = self.cluster.plain_text.type_of(name);
+                self.cluster
+                    .result_types
+                    .extend(source.map(|it| (name.clone(), it)));
             } else if is_whole(expr) && is_stored {
                 let whole = SourceType::Numeric(Scale::Whole);
                 self.cluster.result_types.push((name.clone(), whole));

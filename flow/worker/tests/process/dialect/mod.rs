@@ -203,6 +203,27 @@ fn other_groups_and_other_blanks_than_those_of_postgres_are_refused() {
             "3\n",
         ),
         (
+            "count(*) FROM @) z",
+            "(VALUES (5)) a (k), LATERAL (SELECT DISTINCT n > 0 FROM # WHERE id < k",
+            "a join with DISTINCT",
+            "(SELECT DISTINCT k, n > 0 FROM (VALUES (5)) a (k) JOIN # ON id < k",
+            "1\n",
+        ),
+        (
+            "@ ORDER BY 1",
+            "(SELECT count(*) FROM (VALUES (2), (4)) a (k) WHERE k < id) FROM #",
+            "as a join",
+            "count(k) FROM # LEFT JOIN (VALUES (2), (4)) a (k) ON k < id GROUP BY id",
+            "0\n1\n",
+        ),
+        (
+            "@ GROUP BY ROLLUP (1) ORDER BY 1",
+            "1, count(*) + 1 FROM #",
+            "a column of a subquery",
+            "k, count(*) + 1 FROM (SELECT 1 AS k FROM #) z",
+            "1|3\n|3\n",
+        ),
+        (
             "@ = b FROM (SELECT (1, 2) AS a, (1, NULL::int) AS b) z",
             "greatest(a, b)",
             "CASE",
@@ -213,7 +234,7 @@ fn other_groups_and_other_blanks_than_those_of_postgres_are_refused() {
         let ask = |part| {
             psql(
                 &url,
-                &format!("SELECT {}", sql.replace('#', rows).replace('@', part)),
+                &format!("SELECT {}", sql.replace('@', part).replace('#', rows)),
             )
         };
         ask(refused).fails_with(cause);

@@ -312,6 +312,69 @@ fn commit(plan: &Arc<Plan>, store: &Arc<Memory>, rows: Vec<Row>, now: i64) -> Ve
     engine.take_output(0)
 }
 
+/// The values are those of PostgreSQL 15. Queries refuse most of these, so `everyday` cannot have them.
+#[test]
+fn rare_shapes_have_the_values_of_postgres_or_are_refused_with_a_form_that_has() {
+    let values = |query: &str| {
+        let row = |x: i64| Row {
+            kind: Kind::Insert,
+            values: vec![x.into(), Value::Null, Value::Null, Value::Null, Value::Null],
+        };
+        let rows = commit(
+            &Arc::new(plan(query).unwrap()),
+            &Arc::default(),
+            vec![row(1), row(2)],
+            0,
+        );
+        let mut values = Vec::from_iter(rows.iter().map(|it| it.values[0].as_int()));
+        values.sort_unstable();
+        values
+    };
+    assert_eq!(
+        values("SELECT x0 FROM (SELECT x, -x AS x, 7 AS x0 FROM t) z"),
+        [7, 7]
+    );
+    assert_eq!(
+        values("SELECT coalesce((SELECT count(*) FROM t u WHERE u.x = t.x OFFSET 1), 7) FROM t"),
+        [7, 7]
+    );
+
+    for (query, refused, cause, advised, expected) in [
+        (
+            "SELECT @ FROM t WINDOW w AS (ORDER BY x)",
+            "lag(x, x, 7) OVER w",
+            "with CASE",
+            "CASE x WHEN 1 THEN lag(x, 1, 7) OVER w ELSE lag(x, 2, 7) OVER w END",
+            [7, 7],
+        ),
+        (
+            "SELECT count(*) + 1, @ GROUP BY ROLLUP (2)",
+            "1 FROM t",
+            "a column of a subquery",
+            "k FROM (SELECT 1 AS k FROM t) z",
+            [3, 3],
+        ),
+        (
+            "SELECT n FROM t, LATERAL (SELECT count(*) AS n FROM t u WHERE u.x = t.x + 5 @) z",
+            "GROUP BY ROLLUP (s)",
+            "of its own",
+            "",
+            [0, 0],
+        ),
+        (
+            "SELECT @",
+            "DISTINCT ON (s) generate_series(1, 2) FROM t",
+            "in FROM",
+            "n FROM (SELECT DISTINCT ON (s) s FROM t) z, generate_series(1, 2) n",
+            [1, 2],
+        ),
+    ] {
+        let said = plan(&query.replace('@', refused)).unwrap_err();
+        assert!(said.contains(cause), "{said}");
+        assert_eq!(values(&query.replace('@', advised)), expected, "{advised}");
+    }
+}
+
 #[test]
 fn a_row_crosses_a_bound_again_when_the_calendar_steps_back() {
     let millis = |text| {

@@ -238,3 +238,59 @@ fn a_captured_numeric_has_its_own_scale_in_a_query() {
         "9.99\n10.5\n10.5\n200\n",
     );
 }
+
+#[test]
+fn a_uuid_and_a_varchar_are_refused_where_they_differ_from_text() {
+    const ID: &str = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
+    let upper = ID.to_uppercase();
+    let server = Postgres::start(&format!(
+        "CREATE TABLE t (id uuid PRIMARY KEY, s text, c char(3), v varchar);
+        INSERT INTO t VALUES ('{ID}', '{upper}', 'a', 'a ')"
+    ));
+    let cluster = Cluster::start("");
+    let source = format!(
+        "meta: {{name: shop, type: postgres-source, topic: shop}}\n\
+         postgres: {{url: '{}', tables: [t], topic-per-table: true}}",
+        server.url("postgres")
+    );
+    cluster.workspace.write("shop.yaml", &source);
+    cluster.flow("deploy shop.yaml").succeeds();
+    cluster.becomes(&format!("{CAPTURED} SELECT count(*) FROM t"), "1\n");
+    let run = |sql: String| cluster.psql(&sql);
+    // A view passes the types on to its readers.
+    run(format!(
+        "CREATE TABLE u AS {CAPTURED} SELECT id AS k, s, c, v FROM t"
+    ))
+    .succeeds();
+
+    let count = "SELECT count(*) FROM u WHERE";
+    for test in [
+        "k = '@'",
+        "k IN ('@', '@')",
+        "(k, 1) IN (('@', 1))",
+        "k = ANY ('{@}')",
+    ] {
+        for start in ["", "CREATE TABLE refused AS"] {
+            run(format!("{start} {count} {}", test.replace('@', &upper))).fails_with(ID);
+        }
+    }
+    for (at, test) in ["c = v", "c IN (SELECT v FROM u)"].iter().enumerate() {
+        run(format!("{count} {test}")).fails_with("rtrim");
+        cluster
+            .workspace
+            .write(&format!("w{at}.sql"), format!("{count} {test}"));
+        cluster.flow(&format!("deploy w{at}.sql")).succeeds();
+        wait_until("readers are told of the blank", || {
+            let mut query = run(format!("SELECT * FROM w{at}"));
+            query.exit_code();
+            query.stderr().contains("rtrim")
+        });
+    }
+
+    let advised = format!(
+        "{count} k = '{ID}' AND k::text <> '{upper}' AND s = '{upper}' AND c = rtrim(v) AND c::text <> v::text"
+    );
+    run(format!("CREATE TABLE advised AS {advised}")).succeeds();
+    assert_eq!(run(advised).succeeds(), "1\n");
+    cluster.becomes("SELECT * FROM advised", "1\n");
+}

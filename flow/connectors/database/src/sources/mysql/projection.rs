@@ -20,6 +20,7 @@ pub(super) fn definition(names: &Names, schema: &Schema) -> CapturedTable {
         let name = match column.data_type {
             Type::Enum(_) | Type::Set(_) => "enum",
             Type::Geometry | Type::Inet4 | Type::Inet6 => "opaque",
+            Type::Uuid => "uuid",
             // It can be negative, and longer than a day.
             Type::Time(_) => "interval",
             _ => return None,

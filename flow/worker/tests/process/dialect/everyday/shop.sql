@@ -69,6 +69,21 @@ SELECT a.name, b.city, id FROM people a, people b RIGHT JOIN orders ON b.name = 
 SELECT a.name, b.city FROM people a, people b JOIN people c USING (name);
 WITH Paid AS (SELECT id FROM orders WHERE paid) SELECT id, id NOTNULL FROM paid;
 SELECT id, round(2.5e0 * id) AS a, CASE WHEN paid THEN id / 1e3 END AS b, weight < 1e-30 AS c, encode(sha256(who::bytea), 'base64') AS d FROM orders;
+SELECT id, 7 / nullif(quantity, 0.0) AS a, nullif(quantity, weight) / 4 AS b, price::real::numeric(12, 8) AS c, coalesce(due, made, '2020-01-01 10:00+03') AS d, concat(nullif(who::char(5), who || 'x'), '!') AS e, nullif('2024-01-01 03:00+03', made::timestamp) AS f FROM orders;
+SELECT id, age(sent, made) AS a, age(made, due) AS b, age(due, '2000-01-31') AS c, extract(year FROM age(TIMESTAMP '2025-02-28', due)) AS d FROM orders;
+SELECT pi, pi.id FROM (SELECT id, quantity AS pi FROM orders) pi;
+SELECT DISTINCT ON (made) made::date FROM (SELECT TIMESTAMP '2024-01-01' + id * interval '1 hour' AS made FROM orders) o;
+SELECT x.*, quantity::text FROM (SELECT id * 4 AS quantity FROM orders) o, (SELECT 1 AS one) x ORDER BY (quantity) LIMIT 2;
+SELECT CASE WHEN id = 2 THEN 9 ELSE id END FROM orders ORDER BY id LIMIT 2;
+SELECT upper(who) AS who, paid, array_agg(id ORDER BY 1, id DESC) FROM orders GROUP BY ROLLUP (1, 2);
+SELECT id, array_agg(id) OVER (ORDER BY id) AS a, string_agg(who, '') OVER (ORDER BY id DESC) AS b, array_agg(id) OVER (ORDER BY level, id) AS c FROM orders;
+SELECT id, first_value(id) OVER () AS a, array_agg(id) OVER () AS b FROM (SELECT id FROM orders ORDER BY id DESC) o;
+SELECT id, count(*) OVER (ORDER BY fee RANGE 1.249 PRECEDING) AS a, count(*) OVER (ORDER BY due RANGE BETWEEN '60 hours' PRECEDING AND '12 hours' PRECEDING) AS b FROM orders;
+SELECT sum(g) / 4 FROM (SELECT grouping(who) AS g FROM orders GROUP BY ROLLUP (who)) o;
+-- refused: with CASE
+SELECT lag(id, -1) OVER (ORDER BY id) FROM orders;
+-- refused: in the query that reads the view
+SELECT id, age(due) FROM orders WHERE id = 5;
 -- refused: use round
 SELECT sum(f)::text FROM (SELECT coalesce(fee, 0) FROM orders) o (f) GROUP BY f;
 -- refused: use round
