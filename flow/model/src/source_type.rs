@@ -1,6 +1,7 @@
 //! What a column's type means in its database or its query, beyond the type in which it is stored.
 
 use std::fmt;
+use std::net::IpAddr;
 
 use crate::{DataType, Field};
 
@@ -28,7 +29,11 @@ pub enum SourceType {
     Uuid,
     /// `varchar`. It is text, except that its trailing blanks do not count beside a `char(n)`.
     Varchar,
-    /// A type whose order is not known.
+    /// An enum whose order is not known.
+    Label,
+    /// `inet`, whose order is not that of its text.
+    Inet,
+    /// A type of which neither the order nor the spellings of a value are known.
     Opaque,
     /// A `numeric`, with what is known about the scales of its values.
     Numeric(Scale),
@@ -56,7 +61,8 @@ impl SourceType {
             ("citext", _) => Self::Caseless,
             ("interval", _) => Self::Interval,
             ("time", _) => Self::Time,
-            ("enum", list) => labels(list).map_or(Self::Opaque, Self::Enum),
+            ("enum", list) => labels(list).map_or(Self::Label, Self::Enum),
+            ("inet", _) => Self::Inet,
             ("json", _) => Self::Json,
             ("jsonb", _) => Self::Jsonb,
             ("uuid", _) => Self::Uuid,
@@ -120,8 +126,28 @@ impl SourceType {
     pub fn has_one_spelling(&self) -> bool {
         matches!(
             self,
-            Self::Padded(Some(_)) | Self::Time | Self::Enum(_) | Self::Opaque | Self::Json
+            Self::Padded(Some(_))
+                | Self::Time
+                | Self::Enum(_)
+                | Self::Label
+                | Self::Inet
+                | Self::Opaque
+                | Self::Json
         )
+    }
+
+    /// Refuses a constant that may equal a value with another text, as `'5'` equals the money `$5.00`.
+    pub fn check_constant(&self, text: &str) -> Result<(), String> {
+        // PostgreSQL writes `::102:304` as `::1.2.3.4`.
+        let is_plain_address = || {
+            text.parse::<IpAddr>()
+                .is_ok_and(|it| it.to_string() == text)
+                && !text.strip_prefix("::").is_some_and(|it| it.contains(':'))
+        };
+        if *self == Self::Opaque || *self == Self::Inet && !is_plain_address() {
+            return Err(self.refusal(&format!("a comparison with '{text:.100}'")));
+        }
+        Ok(())
     }
 
     /// Returns the message that refuses an operation on such values.
@@ -131,7 +157,8 @@ impl SourceType {
             Self::Caseless => "a citext",
             Self::Interval => "an interval",
             Self::Time => "a time",
-            Self::Enum(_) => "an enum",
+            Self::Enum(_) | Self::Label => "an enum",
+            Self::Inet => "an inet",
             Self::Json => "a json",
             Self::Jsonb => "a jsonb",
             Self::Uuid => "a uuid",
@@ -180,6 +207,8 @@ impl fmt::Display for SourceType {
             Self::Jsonb => f.write_str("jsonb"),
             Self::Uuid => f.write_str("uuid"),
             Self::Varchar => f.write_str("varchar"),
+            Self::Label => f.write_str("enum"),
+            Self::Inet => f.write_str("inet"),
             Self::Opaque => f.write_str("opaque"),
             Self::Numeric(Scale::Whole) => f.write_str("numeric(whole)"),
             Self::Numeric(Scale::Declared) => f.write_str("numeric(declared)"),

@@ -99,10 +99,14 @@ fn key_as(source: &SourceType, expr: Expr, orders: bool) -> Result<Expr> {
             let unknown = || format!("'{:.100}' is not a known label of its enum", a[0].as_str());
             position.map(|it| it as i64).ok_or_else(unknown)
         }),
-        SourceType::Opaque | SourceType::Jsonb if orders => Err(source.refusal("ordering")),
+        SourceType::Label | SourceType::Inet | SourceType::Opaque | SourceType::Jsonb if orders => {
+            Err(source.refusal("ordering"))
+        }
         SourceType::Jsonb => call.fallible(T::String, |a, _| flow_model::jsonb::key(a[0].as_str())),
         SourceType::Time
         | SourceType::Enum(_)
+        | SourceType::Label
+        | SourceType::Inet
         | SourceType::Opaque
         | SourceType::Json
         | SourceType::Uuid
@@ -181,6 +185,8 @@ fn fits(source: &SourceType, expr: &Expr) -> bool {
             SourceType::Time
             | SourceType::Interval
             | SourceType::Enum(_)
+            | SourceType::Label
+            | SourceType::Inet
             | SourceType::Opaque
             | SourceType::Json
             | SourceType::Jsonb,
@@ -232,6 +238,11 @@ pub fn call(
     match name {
         "=" | "<>" | "IN" | "IS DISTINCT FROM" | "<" | "<=" | ">" | ">=" => {
             let orders = matches!(name, "<" | "<=" | ">" | ">=");
+            for arg in args.iter().filter(|_| !orders) {
+                if let Some(Value::String(text)) = arg.as_literal() {
+                    source.check_constant(text.as_str())?;
+                }
+            }
             let is_interval =
                 |it: &Expr| source == SourceType::Interval && it.data_type.is_interval();
             match &source {
@@ -241,7 +252,11 @@ pub fn call(
                 // Beside text, these are text.
                 SourceType::Padded(_) | SourceType::Caseless => with(args, &text),
                 // Two tables can know different labels of one enum.
-                SourceType::Enum(_) | SourceType::Opaque if !orders => with(args, &text),
+                SourceType::Enum(_) | SourceType::Label | SourceType::Inet | SourceType::Opaque
+                    if !orders =>
+                {
+                    with(args, &text)
+                }
                 _ => Err(source.refusal("a comparison with another type")),
             }
         }
@@ -282,7 +297,7 @@ pub fn check_as_text(name: &str, source: &SourceType) -> Result<()> {
         | "/" | "EXTRACT" => false,
         "ARRAY_AGG" | "ARRAY_LENGTH" | "ARRAY_TO_STRING" => true,
         "=" | "<>" | "IN" | "IS DISTINCT FROM" | "@>" | "<@" | "&&" => {
-            matches!(source, SourceType::Enum(_) | SourceType::Opaque)
+            matches!(source, SourceType::Enum(_) | SourceType::Label)
         }
         other if other.starts_with("ARRAY") => {
             return check_as_text("=", source).map_err(|_| source.refusal(name));

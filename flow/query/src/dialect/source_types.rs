@@ -95,7 +95,11 @@ fn refuse<T>(source: &SourceType, operation: &str) -> Result<T> {
 fn make_key(expr: &mut Expr, source: &SourceType, orders: bool) -> Result<()> {
     match source {
         SourceType::Caseless => wrap("lower", expr),
-        _ if !orders => {}
+        _ if !orders => {
+            if let Some(Err(refusal)) = literal_text(expr).map(|it| source.check_constant(it)) {
+                return Err(Error::new(code::UNSUPPORTED, refusal).into());
+            }
+        }
         SourceType::Enum(labels) => {
             let labels = labels.iter().map(|it| lit(it.as_str()));
             *expr = call(
@@ -324,19 +328,21 @@ impl<'a> Scope<'a> {
             return Ok(());
         };
         let (name, is_caseless) = (function.name(), source == SourceType::Caseless);
+        let has_spellings = is_caseless || matches!(source, SourceType::Inet | SourceType::Opaque);
         let searches = SEARCHING.contains(&name) || name.starts_with("regexp_");
         match name {
             "greatest" | "least" | "array_min" | "array_max" | "array_sort" => {
                 refuse(&source, name)
             }
             "array_element" | "array_slice" | "array_length" | "array_to_string" => Ok(()),
-            _ if is_caseless
+            _ if has_spellings
                 && (name.starts_with("array") || ["@>", "<@", "&&"].contains(&name)) =>
             {
                 refuse(&source, name)
             }
             QUANTIFIED
-                if is_caseless || !matches!(literal_text(&function.args[0]), Some("=" | "<>")) =>
+                if has_spellings
+                    || !matches!(literal_text(&function.args[0]), Some("=" | "<>")) =>
             {
                 refuse(&source, "this comparison with an array")
             }

@@ -65,13 +65,12 @@ fn source_type(schema: &Json) -> Option<SourceType> {
     match name.unwrap_or_default() {
         "data.Time" | "time.Time" | "time.MicroTime" | "time.NanoTime" => Some(SourceType::Time),
         // The schema of an enum does not tell how its database compares the labels.
+        "data.Enum" | "data.EnumSet" => Some(SourceType::Label),
         "time.ZonedTime"
         | "time.ZonedTimestamp"
         | "time.IsoTime"
         | "time.IsoTimestamp"
-        | "time.Interval"
-        | "data.Enum"
-        | "data.EnumSet" => Some(SourceType::Opaque),
+        | "time.Interval" => Some(SourceType::Opaque),
         "data.Uuid" => Some(SourceType::Uuid),
         // It also stands for PostgreSQL's `json`, which has no equality of its own.
         "data.Json" => Some(SourceType::Jsonb),
@@ -89,7 +88,8 @@ fn propagated_type(schema: &Json) -> Option<SourceType> {
         "BPCHAR" | "CHAR" | "NCHAR" => Some(SourceType::Padded(None)),
         "VARCHAR" => Some(SourceType::Varchar),
         "CITEXT" => Some(SourceType::Caseless),
-        "INET" | "CIDR" => Some(SourceType::Opaque),
+        "INET" => Some(SourceType::Inet),
+        "CIDR" => Some(SourceType::Opaque),
         _ => None,
     }
 }
@@ -304,7 +304,7 @@ mod tests {
         };
         assert_eq!(
             json!(Newest::default().source_types(&table, &table)),
-            json!({"doc": "jsonb", "code": "bpchar", "mail": "citext", "made": "opaque", "moods": "opaque", "id": "uuid", "note": "varchar"})
+            json!({"doc": "jsonb", "code": "bpchar", "mail": "citext", "made": "opaque", "moods": "enum", "id": "uuid", "note": "varchar"})
         );
     }
 }

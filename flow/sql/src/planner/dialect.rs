@@ -130,7 +130,11 @@ pub(super) fn hidden_type(expr: &Expr) -> Option<SourceType> {
     SourceType::within(&expr.data_type).filter(|it| {
         matches!(
             it,
-            SourceType::Enum(_) | SourceType::Caseless | SourceType::Opaque
+            SourceType::Enum(_)
+                | SourceType::Caseless
+                | SourceType::Label
+                | SourceType::Inet
+                | SourceType::Opaque
         )
     })
 }

@@ -240,12 +240,12 @@ fn a_captured_numeric_has_its_own_scale_in_a_query() {
 }
 
 #[test]
-fn a_uuid_and_a_varchar_are_refused_where_they_differ_from_text() {
+fn captured_types_are_refused_where_they_differ_from_text() {
     const ID: &str = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
     let upper = ID.to_uppercase();
     let server = Postgres::start(&format!(
-        "CREATE TABLE t (id uuid PRIMARY KEY, s text, c char(3), v varchar);
-        INSERT INTO t VALUES ('{ID}', '{upper}', 'a', 'a ')"
+        "CREATE TABLE t (id uuid PRIMARY KEY, s text, c char(3), v varchar, ip inet, opens timetz);
+        INSERT INTO t VALUES ('{ID}', '{upper}', 'a', 'a ', '10.0.0.1', '10:00+02')"
     ));
     let cluster = Cluster::start("");
     let source = format!(
@@ -259,7 +259,7 @@ fn a_uuid_and_a_varchar_are_refused_where_they_differ_from_text() {
     let run = |sql: String| cluster.psql(&sql);
     // A view passes the types on to its readers.
     run(format!(
-        "CREATE TABLE u AS {CAPTURED} SELECT id AS k, s, c, v FROM t"
+        "CREATE TABLE u AS {CAPTURED} SELECT id AS k, s, c, v, ip, opens FROM t"
     ))
     .succeeds();
 
@@ -272,6 +272,19 @@ fn a_uuid_and_a_varchar_are_refused_where_they_differ_from_text() {
     ] {
         for start in ["", "CREATE TABLE refused AS"] {
             run(format!("{start} {count} {}", test.replace('@', &upper))).fails_with(ID);
+        }
+    }
+    for test in [
+        "opens = '10:00+02'",
+        "opens IN ('10:00+02', '11:00+02')",
+        "(opens, 1) IN (('10:00+02', 1))",
+        "opens = ANY ('{10:00+02}')",
+        "nullif(opens, '10:00+02') IS NULL",
+        "'10:00+02' IN (SELECT opens FROM u)",
+        "ip <> '10.0.0.1/32'",
+    ] {
+        for start in ["", "CREATE TABLE refused AS"] {
+            run(format!("{start} {count} {test}")).fails_with("cast the column to text");
         }
     }
     for (at, test) in ["c = v", "c IN (SELECT v FROM u)"].iter().enumerate() {
@@ -288,7 +301,8 @@ fn a_uuid_and_a_varchar_are_refused_where_they_differ_from_text() {
     }
 
     let advised = format!(
-        "{count} k = '{ID}' AND k::text <> '{upper}' AND s = '{upper}' AND c = rtrim(v) AND c::text <> v::text"
+        "{count} k = '{ID}' AND k::text <> '{upper}' AND s = '{upper}' AND c = rtrim(v) AND c::text <> v::text \
+         AND ip = '10.0.0.1' AND opens::text = '10:00:00+02'"
     );
     run(format!("CREATE TABLE advised AS {advised}")).succeeds();
     assert_eq!(run(advised).succeeds(), "1\n");

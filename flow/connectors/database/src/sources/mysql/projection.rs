@@ -19,7 +19,8 @@ pub(super) fn definition(names: &Names, schema: &Schema) -> CapturedTable {
     let source_types = schema.columns.iter().filter_map(|column| {
         let name = match column.data_type {
             Type::Enum(_) | Type::Set(_) => "enum",
-            Type::Geometry | Type::Inet4 | Type::Inet6 => "opaque",
+            Type::Inet4 => "inet",
+            Type::Geometry | Type::Inet6 => "opaque",
             Type::Uuid => "uuid",
             // It can be negative, and longer than a day.
             Type::Time(_) => "interval",

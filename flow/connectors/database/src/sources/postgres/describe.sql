@@ -65,7 +65,7 @@ SELECT json_build_object(
                     WHEN typname = 'bpchar' AND modifier > 4 THEN 'char(' || modifier - 4 || ')'
                     WHEN typname IN ('bpchar', 'citext', 'interval') THEN typname::text
                     -- An array of a domain arrives as one text.
-                    WHEN typname IN ('jsonb', 'time', 'uuid', 'varchar') AND base.type < 16384 THEN typname::text
+                    WHEN typname IN ('inet', 'jsonb', 'time', 'uuid', 'varchar') AND base.type < 16384 THEN typname::text
                     WHEN typcategory NOT IN ('B', 'D', 'N', 'S', 'V', 'Z') AND typname NOT IN ('bytea', 'uuid', 'json')
                         OR typname IN ('money', 'timetz') THEN 'opaque' END
                 FROM chain JOIN pg_type ON oid = type ORDER BY depth DESC LIMIT 1),
