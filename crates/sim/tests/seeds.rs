@@ -296,7 +296,7 @@ fn pairs_survive_on_two_and_on_five_nodes() {
 
 #[test]
 fn pairs_survive_lost_disks_and_folders() {
-    runs(Pairs, 3, 4).reach(&[1], &["loses its disk"]);
+    runs(Pairs, 3, 4).reach(&[1, 50], &["loses its disk"]);
     runs(Pairs, 3, 4).reach(&[211], &["loses the folders"]);
 }
 
@@ -508,7 +508,7 @@ fn a_restore_and_an_unclean_election_share_no_epoch() {
 /// An heir that was elected kept hiding its commit index, so its next leader left it out of the ISR.
 #[test]
 fn an_elected_heir_returns_to_the_isr() {
-    search("an heir is elected", [500_183, 504_538], |seed| {
+    search("an heir is elected", [500_183, 504_544], |seed| {
         let outcome = production(5).traced().check(seed);
         elects_an_heir(outcome.trace.text()) && !outcome.has_unwitnessed_loss
     });
