@@ -68,6 +68,8 @@ impl World {
             let nodes = catalog.nodes_of(partition).into_iter();
             nodes.map(Some).collect()
         })?;
+        // A replica whose node was given up during those reads may still be a learner.
+        self.await_reassignments(deadline_us)?;
         self.compare_groups(deadline_us)?;
         self.compare_images(deadline_us)?;
         if self.swarm.racks.is_empty() {

@@ -61,6 +61,12 @@ impl World {
 
     fn back_up(&mut self, id: BrokerId, all: &[BrokerId]) {
         let now = self.schedule.now();
+        let partitions = self
+            .catalog
+            .partitions()
+            .into_iter()
+            .chain([METADATA_PARTITION]);
+        self.node(id).note_trusted_in_backup(partitions);
         if self.random.percent(50) {
             self.crash_and_restart(id, Crash::Kill);
         }
@@ -179,12 +185,7 @@ impl World {
             .diverged()
             .filter_map(|group| shard.partition_of(group))
             .filter(|partition| !self.catalog.lost.contains(partition))
-            .flat_map(|partition| {
-                restored
-                    .iter()
-                    .filter_map(move |it| it.trusted_after(partition))
-            })
-            .any(|reached| !reached.contains(&id));
+            .any(|partition| restored.iter().any(|it| it.has_bypassed(id, partition)));
         if !is_bypassed || !restore.given_up.insert(id) {
             return;
         }

@@ -170,6 +170,8 @@ pub(crate) struct SimNode {
     /// The entries of [`Self::trusted_after`] from earlier incarnations, since the disk was last
     /// restored.
     trusted_before: BTreeMap<TopicPartition, BTreeSet<BrokerId>>,
+    /// See [`Self::note_trusted_in_backup`].
+    trusted_in_backup: BTreeMap<TopicPartition, BTreeSet<BrokerId>>,
     /// The part of [`Self::bulk_bytes`] from earlier incarnations.
     bulk_bytes_before: u64,
     running: Option<Running>,
@@ -216,6 +218,7 @@ impl SimNode {
             clock_offset_ms: later_ms + ahead - i64::try_from(offset).unwrap_or(0),
             clock_per_mille: (1000 - drift + random.below(2 * drift + 1)) * swarm.clock_speedup,
             trusted_before: BTreeMap::new(),
+            trusted_in_backup: BTreeMap::new(),
             profile: (swarm.operators > 0).then(|| NodeProfile {
                 directory: random_uuid(&mut random),
                 cluster: None,

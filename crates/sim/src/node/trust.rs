@@ -19,6 +19,24 @@ impl SimNode {
         self.trusted_before.get(&partition).or(current)
     }
 
+    /// Remembers the current assumptions, because a backup stores the nodes that they have bypassed.
+    pub(crate) fn note_trusted_in_backup(
+        &mut self,
+        partitions: impl Iterator<Item = TopicPartition>,
+    ) {
+        let trusted = partitions.filter_map(|id| Some((id, self.trusted_after(id)?.clone())));
+        self.trusted_in_backup = trusted.collect();
+    }
+
+    /// Whether a replica has voted without `node`, since its restore or before its backup.
+    pub(crate) fn has_bypassed(&self, node: BrokerId, partition: TopicPartition) -> bool {
+        let votes = [
+            self.trusted_after(partition),
+            self.trusted_in_backup.get(&partition),
+        ];
+        votes.into_iter().flatten().any(|it| !it.contains(&node))
+    }
+
     /// Forgets earlier assumptions, because they do not apply to the next rollback.
     pub(super) fn forget_trusted(&mut self) {
         self.trusted_before.clear();
