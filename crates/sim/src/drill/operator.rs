@@ -230,6 +230,7 @@ impl Drill {
         let recovered = self.recover_stopped(&mut nodes);
         recovered
             .map_err(|error| Violation::new("survivors can be recovered", error.to_string()))?;
+        self.forget_epochs_ahead_of_clock(&nodes);
         self.start(&nodes)?;
         self.start(&(&self.stopped - &self.lost))
     }

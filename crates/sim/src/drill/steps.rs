@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use thalweg_cluster::rollback::term_of_clock;
 use thalweg_metadata::record::Role;
-use thalweg_model::{BrokerId, TopicPartition};
+use thalweg_model::{BrokerId, LeaderEpoch, TopicPartition};
 
 use super::Drill;
 use crate::node::Crash;
@@ -75,6 +76,15 @@ impl Drill {
         self.world.leaders.retain(|&(id, _), &mut (node, led_in)| {
             id != pair || self.rolled_back.get(&node).is_none_or(|&at| at < led_in)
         });
+    }
+
+    /// The survivors of a recovery have only the clock to exceed the epochs of the other nodes, so
+    /// they may repeat one that is still ahead of it.
+    pub(super) fn forget_epochs_ahead_of_clock(&mut self, survivors: &BTreeSet<BrokerId>) {
+        let now = self.world.nodes[0].clock(self.world.schedule.now());
+        let by_clock = LeaderEpoch::from(term_of_clock(now.wall));
+        (self.world.leaders)
+            .retain(|&(_, epoch), (node, _)| epoch <= by_clock || survivors.contains(node));
     }
 
     /// Waits for up to a minute.
