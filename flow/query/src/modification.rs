@@ -6,8 +6,8 @@ use datafusion::arrow::array::Array;
 use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::DataType as Arrow;
 use datafusion::sql::sqlparser::ast::{
-    AssignmentTarget, Expr, FromTable, Ident, SelectItem, SetExpr, Statement, TableFactor,
-    TableWithJoins, UpdateTableFromKind,
+    AssignmentTarget, DataType as Written, ExactNumberInfo, Expr, FromTable, Ident, SelectItem,
+    SetExpr, Statement, TableFactor, TableWithJoins, UpdateTableFromKind, Value as Literal,
 };
 use flow_model::{DataType, Field, Value, Zone};
 use futures::StreamExt;
@@ -69,6 +69,26 @@ fn assigned(expression: &Expr, to: &DataType) -> Result<Expr> {
         **expr = expression;
     }
     Ok(cast)
+}
+
+/// Returns the text of each number or string that an expression passes on with all its digits.
+fn constants(expression: &Expr) -> Vec<&str> {
+    match expression {
+        Expr::Value(it) => match &it.value {
+            Literal::Number(text, _) | Literal::SingleQuotedString(text) => vec![text.as_str()],
+            _ => Vec::new(),
+        },
+        Expr::Nested(expr)
+        | Expr::UnaryOp { expr, .. }
+        | Expr::Cast {
+            expr,
+            data_type:
+                Written::Numeric(ExactNumberInfo::None) | Written::Decimal(ExactNumberInfo::None),
+            ..
+        } => constants(expr),
+        Expr::Array(array) => array.elem.iter().flat_map(constants).collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// Returns the values of a result's column as its table stores them.
@@ -215,6 +235,14 @@ impl Modification {
             }
         }
         Ok(expressions)
+    }
+
+    /// Returns the text of the constants that each field is set to, apart from their signs.
+    pub fn constants(&self, fields: &[Field]) -> Result<Vec<Vec<&str>>> {
+        let expressions = self.expressions(fields)?.into_iter();
+        Ok(expressions
+            .map(|it| it.map(constants).unwrap_or_default())
+            .collect())
     }
 
     /// Returns the query for the new values of `fields`, followed by the old values of `key`.

@@ -1,7 +1,7 @@
 //! The lengths and scales of the columns of `CREATE TABLE`. Whatever SQL writes is made to fit them.
 
 use flow_expr::{Context, Expr};
-use flow_model::{DataType, Value, Zone};
+use flow_model::{DataType, Scale, SourceType, Value, Zone};
 
 use crate::ast::Declared;
 
@@ -25,6 +25,39 @@ pub(crate) fn source_type(declared: &Declared) -> Option<String> {
         (DataType::Array(_), _) => source_type(declared.members.first()?),
         _ => None,
     }
+}
+
+/// Returns the place after the point of a number's last digit other than zero.
+fn last_place(number: &str) -> Option<i64> {
+    let unsigned = number.trim().trim_start_matches(['+', '-']);
+    let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let last = format!("{whole}{fraction}").rfind(|it| matches!(it, '1'..='9'))?;
+    let place = i64::try_from(last + 1).ok()? - i64::try_from(whole.len()).ok()?;
+    place.checked_sub(exponent.parse().ok()?)
+}
+
+/// Fails if a `numeric` without a scale would round a constant, which PostgreSQL keeps as it is. The
+/// constant is the text of a number, or of an array of them.
+#[doc(hidden)]
+pub fn check_places(
+    column: &str,
+    mut data_type: &DataType,
+    source_type: Option<&SourceType>,
+    constant: &str,
+) -> Result<(), String> {
+    while let DataType::Array(element) = data_type {
+        data_type = element;
+    }
+    let is_plain = *data_type == DataType::Decimal(38, 18)
+        && !matches!(source_type, Some(SourceType::Numeric(Scale::Declared)));
+    let mut numbers = constant.split(['{', ',', '}']);
+    if is_plain && numbers.any(|it| last_place(it).is_some_and(|place| place > 18)) {
+        return Err(format!(
+            "column `{column}` holds 18 places, so it cannot hold {constant:.100}; to round a number, cast it to NUMERIC(38, 18)"
+        ));
+    }
+    Ok(())
 }
 
 /// The most characters of a column's text, or of each text in its arrays.
@@ -94,5 +127,34 @@ impl Length {
         checked
             .eval(&[], &mut Context::new(Zone::UTC, 0))
             .map(|_| checked)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_numeric_without_a_scale_refuses_further_places() {
+        let plain = DataType::Decimal(38, 18);
+        let declared = SourceType::Numeric(Scale::Declared);
+        for (constant, fits) in [
+            ("0.123456789012345678", true),
+            ("-0.1234567890123456789", false),
+            ("1.50000000000000000000", true),
+            ("100e-20", true),
+            ("1.0E-19", false),
+            ("0.1234567890123456789e1", true),
+            ("0e-30", true),
+            ("{1, 1e-19}", false),
+            ("none", true),
+        ] {
+            for data_type in [plain.clone(), DataType::array(plain.clone())] {
+                let check = |source| check_places("n", &data_type, source, constant).is_ok();
+                assert_eq!(check(None), fits, "{constant}");
+                assert!(check(Some(&declared)), "{constant}");
+            }
+            check_places("n", &DataType::Decimal(10, 2), None, constant).unwrap();
+        }
     }
 }

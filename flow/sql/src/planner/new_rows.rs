@@ -10,6 +10,7 @@ use super::bind::Scope;
 use super::cluster::Rules;
 use super::scales::has_variable_scale;
 use crate::ast::{Name, Term, TermKind};
+use crate::length::{PLAIN_NUMERIC, check_places};
 use crate::{Access, At, KEY_COLUMN, Result, fail};
 
 /// Rounds to these places of a second. PostgreSQL rounds a half away from the year 2000.
@@ -161,6 +162,24 @@ fn is_changed(given: &Expr, stored: &Expr) -> bool {
     }
 }
 
+/// Returns the text of each number or string that a term passes on with all its digits.
+fn constants(term: &Term) -> Vec<String> {
+    match &term.kind {
+        TermKind::Literal(literal) => match literal.as_literal() {
+            Some(Value::String(text)) => vec![text.as_str().to_owned()],
+            Some(Value::Decimal(_) | Value::Double(_)) => vec![literal.to_string()],
+            _ => Vec::new(),
+        },
+        TermKind::Cast(declared, _) if declared.summary == PLAIN_NUMERIC => {
+            constants(&term.args[0])
+        }
+        _ if matches!(term.function(), "NEGATE" | "ARRAY") => {
+            term.args.iter().flat_map(constants).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
 impl Planner<'_> {
     pub(crate) fn insert_values(
         &mut self,
@@ -188,7 +207,7 @@ impl Planner<'_> {
             }));
         }
 
-        let lengths = self.definition(&name)?.lengths;
+        let (definition, is_topic) = (self.definition(&name)?, self.is_topic(&name));
         let mut types = Vec::new();
         for (index, Name { text, position, .. }) in listed.iter().enumerate() {
             if listed[..index].iter().any(|earlier| earlier.text == *text) {
@@ -214,7 +233,16 @@ impl Planner<'_> {
             let cells = row.iter().zip(&types).map(|(term, to)| self.cell(term, to));
             let mut cells: Vec<Expr> = cells.collect::<Result<_>>()?;
             for ((cell, column), term) in cells.iter_mut().zip(&listed).zip(row) {
-                if let Some(length) = lengths.get(&column.text) {
+                // The schema of a topic has declared its scales.
+                if !is_topic {
+                    let mut sources = definition.source_types.iter();
+                    let source = sources.find(|it| it.0 == column.text).map(|it| &it.1);
+                    for constant in constants(term) {
+                        check_places(&column.text, &cell.data_type, source, &constant)
+                            .at(term.position)?;
+                    }
+                }
+                if let Some(length) = definition.lengths.get(&column.text) {
                     *cell = length
                         .enforced(cell.clone(), &column.text)
                         .at(term.position)?;

@@ -1,10 +1,10 @@
 //! `UPDATE` and `DELETE`. A query finds the rows, and they are written once all of them are known.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use flow_connector_api::table::{Context, Sink};
 use flow_kafka::table::{self as kafka, KafkaConnector, registry};
-use flow_model::{Kind, Row, Value, Zone, codec};
+use flow_model::{Kind, Row, SourceType, Value, Zone, codec};
 use flow_plan::{Column, Table};
 use flow_query::{Error, Modification};
 use flow_sql::Length;
@@ -93,12 +93,23 @@ impl Change {
         zone: Zone,
     ) -> Result<(usize, Vec<(TopicPartition, Batch)>), Failure> {
         let ((verb, kind), engine) = (verb_of(statement), &self.shared.engine);
-        let (table, lengths) = self.keyed_table(verb, schema, name).await?;
+        let (table, source_types) = self.keyed_table(verb, schema, name).await?;
         // The query must know each column that the new records will have.
         self.shared.cached.expire();
 
         let fields = Vec::from_iter(table.columns.iter().map(Column::field));
         let key = Vec::from_iter(table.primary_key.iter().map(|at| fields[*at].clone()));
+        let mut lengths = Vec::new();
+        for (at, constants) in statement.constants(&fields)?.into_iter().enumerate() {
+            let (column, data_type) = (&fields[at].name, &fields[at].data_type);
+            let declared = source_types.get(column).map(String::as_str);
+            lengths.extend(declared.and_then(Length::parse).map(|it| (at, it)));
+            let source = declared.and_then(SourceType::parse);
+            for constant in constants {
+                flow_sql::check_places(column, data_type, source.as_ref(), constant)
+                    .map_err(Error::invalid)?;
+            }
+        }
         let (notices, mut chunks) = statement.rows(engine, &fields, &key, zone).await?;
         notices
             .iter()
@@ -134,13 +145,13 @@ impl Change {
         ))
     }
 
-    /// Returns the stored columns of a table whose rows can be replaced, and the lengths among them.
+    /// Returns the stored columns of a table whose rows can be replaced, and their source types.
     async fn keyed_table(
         &self,
         verb: &str,
         schema: &str,
         name: &str,
-    ) -> Result<(Table, Vec<(usize, Length)>)> {
+    ) -> Result<(Table, BTreeMap<String, String>)> {
         let entry = self
             .own_table(verb, name)
             .await?
@@ -161,15 +172,7 @@ impl Change {
                 .count();
         }
         table.columns.retain(|it| it.metadata.is_none());
-        let length =
-            |column: &Column| Length::parse(entry.published.source_types.get(&column.name)?);
-        let lengths = table
-            .columns
-            .iter()
-            .enumerate()
-            .filter_map(|(at, it)| Some((at, length(it)?)))
-            .collect();
-        Ok((table, lengths))
+        Ok((table, entry.published.source_types))
     }
 
     fn open_sink(&self, table: &Table) -> Result<impl Sink> {

@@ -258,6 +258,10 @@ fn tables_and_plain_views_have_the_values_of_postgresql_or_refuse() {
         CREATE TABLE c (n NUMERIC(30, 18), s TEXT PRIMARY KEY, f DOUBLE PRECISION)
         INSERT INTO c VALUES (3.3 / 3, regexp_substr('a1', '\\ya'), 1e-10 / 4e12), (-1, 1.50::text, 3.3 / 3)
         SELECT * FROM c ORDER BY n
+        CREATE TABLE d (id INT PRIMARY KEY, n NUMERIC, fixed NUMERIC(38, 18))
+        INSERT INTO d VALUES (1, CAST(0.1234567890123456789 AS NUMERIC(38, 18)), 0.1234567890123456789), (2, 1.5, 0)
+        UPDATE d SET n = CAST(-0.1234567890123456789 AS NUMERIC(38, 18)), fixed = 0.9876543210987654321 WHERE id = 2
+        SELECT * FROM d ORDER BY id
         SELECT string_agg(s, ',' ORDER BY n) FROM a");
     for sql in script.lines() {
         assert_eq!(ours.sql(sql), theirs.sql(sql), "{sql}");
@@ -277,6 +281,19 @@ fn tables_and_plain_views_have_the_values_of_postgresql_or_refuse() {
             "UPDATE a SET t = (z + interval '0.0015 seconds')::time",
             "holds 3 places",
         ),
+        (
+            "INSERT INTO d VALUES (3, 0.1234567890123456789, 0)",
+            "cast it to NUMERIC(38, 18)",
+        ),
+        (
+            "INSERT INTO d VALUES (3, '1e-19'::numeric, 0)",
+            "holds 18 places",
+        ),
+        (
+            "UPDATE d SET n = -0.1234567890123456789",
+            "cast it to NUMERIC(38, 18)",
+        ),
+        ("UPDATE d SET n = '1e-19'::numeric", "holds 18 places"),
         ("SELECT md5((id, k)::text) FROM a", "concat_ws"),
         ("SELECT n::text FROM a", "trim_scale"),
         ("SELECT '$' || fee FROM total", "trim_scale"),
