@@ -100,18 +100,16 @@ pub(super) async fn await_expired_rows(plan: Arc<Plan>, home: Cluster, outputs: 
     }
 }
 
-/// Makes the records say that they are changes, where the brokers cannot. Readers then get an error
-/// in place of all versions of each row.
-pub(super) async fn mark_changes(plan: &mut Plan, home: &Cluster) -> Result<()> {
+/// Makes the records say that they are changes, so that a reader without the definition gets an error
+/// in place of all versions of each row. Brokers that store definitions are no exception: one can be
+/// too large, and a link copies the records without it.
+pub(super) fn mark_changes(plan: &mut Plan, home: &Cluster) {
     for table in plan.sinks.iter_mut().map(|it| &mut it.table) {
-        if kafka::is_upsert_kafka(&table.options)
-            && kafka::reads(table, &home.config, &table.name)
-            && !home.client.stores_tables().await?
+        if kafka::is_upsert_kafka(&table.options) && kafka::reads(table, &home.config, &table.name)
         {
             table.options.set(flow_sql::MARKS_CHANGES, "true");
         }
     }
-    Ok(())
 }
 
 /// Returns a job's phase, whether it has an error, and whether it has left out bad records.

@@ -432,7 +432,7 @@ impl Runner {
                 self.has_connected = true;
                 let (store, changelog, manifest) = self.take_over(home, &context, memory)?;
                 manifest.apply_to(Arc::make_mut(&mut job.plan));
-                runtime.block_on(announcer::mark_changes(Arc::make_mut(&mut job.plan), home))?;
+                announcer::mark_changes(Arc::make_mut(&mut job.plan), home);
                 has_retired_rows = manifest
                     .lineage
                     .as_ref()

@@ -471,6 +471,45 @@ fn a_copy_has_every_value_of_its_topic() {
     assert_eq!(stored, [r#"{"at":"1970-01-01 00:00:01.000000007Z"}"#]);
 }
 
+fn remove_definition(cluster: &Cluster, topic: &str) {
+    let (broker, removed) = (
+        &cluster.broker,
+        [("definition".to_owned(), String::new())].into(),
+    );
+    broker
+        .runtime
+        .block_on(
+            broker
+                .client
+                .set_table_entries(&[(topic.to_owned(), removed)].into()),
+        )
+        .unwrap();
+}
+
+#[test]
+fn a_declared_table_without_its_definition_is_not_read_as_its_records() {
+    let cluster = Cluster::start();
+    cluster.broker.produce("src", &[r#"{"g":1}"#, r#"{"g":2}"#]);
+    let _worker = cluster.flow("worker");
+    let script = "CREATE TABLE c (g BIGINT, n BIGINT, PRIMARY KEY (g) NOT ENFORCED)
+        WITH ('connector' = 'upsert-kafka', 'topic' = 'c', 'key.format' = 'json', 'value.format' = 'json');
+        INSERT INTO c SELECT g, count(*) FROM src GROUP BY g";
+    cluster.workspace.write("c.sql", script);
+    cluster.flow("deploy c.sql").succeeds();
+    cluster.becomes("SELECT sum(n) AS n FROM c", "n\n2\n");
+    cluster.broker.produce("src", &[r#"{"g":2}"#]);
+    cluster.becomes("SELECT sum(n) AS n FROM c", "n\n3\n");
+
+    // A mirror has the records, but neither the job nor the definition.
+    cluster.flow("delete c").succeeds();
+    remove_definition(&cluster, "c");
+    cluster
+        .sql("SELECT sum(n) FROM c")
+        .fails_with("holds the changes of a table");
+    let changes = cluster.sql("SELECT max(n) AS n FROM topics.c");
+    assert_eq!(changes.succeeds(), "n\n2\n");
+}
+
 #[test]
 fn a_table_is_never_confused_with_a_part_or_the_history_of_its_rows() {
     let cluster = Cluster::start();
@@ -499,18 +538,7 @@ fn a_table_is_never_confused_with_a_part_or_the_history_of_its_rows() {
     assert_eq!((total.exit_code(), &*total.stdout()), (Some(0), "n\n3\n"));
     assert!(total.stderr().contains("job 'c' was deleted"));
     // Other brokers have no definition.
-    let (broker, removed) = (
-        &cluster.broker,
-        [("definition".to_owned(), String::new())].into(),
-    );
-    broker
-        .runtime
-        .block_on(
-            broker
-                .client
-                .set_table_entries(&[("c".to_owned(), removed)].into()),
-        )
-        .unwrap();
+    remove_definition(&cluster, "c");
     for sql in ["SELECT sum(n) FROM c", "CREATE TABLE d AS SELECT n FROM c"] {
         cluster.sql(sql).fails_with("holds the changes of a table");
     }
