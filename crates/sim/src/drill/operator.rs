@@ -230,7 +230,6 @@ impl Drill {
         let recovered = self.recover_stopped(&mut nodes);
         recovered
             .map_err(|error| Violation::new("survivors can be recovered", error.to_string()))?;
-        self.forget_epochs_ahead_of_clock(&nodes);
         self.start(&nodes)?;
         self.start(&(&self.stopped - &self.lost))
     }
@@ -272,6 +271,7 @@ impl Drill {
             let mut given = stopped.iter().filter(|node| node.survivor.node == id);
             given.any(|node| node.shard.local_replica(partition).is_some())
         });
+        self.forget_epochs_ahead_of(&stopped);
         for node in stopped {
             self.world
                 .node(node.survivor.node)

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use thalweg_cluster::rollback::term_of_clock;
+use thalweg_cluster::survivors::StoppedNode;
+use thalweg_log::disk::Disk;
 use thalweg_metadata::record::Role;
 use thalweg_model::{BrokerId, LeaderEpoch, TopicPartition};
 
@@ -78,13 +80,18 @@ impl Drill {
         });
     }
 
-    /// The survivors of a recovery have only the clock to exceed the epochs of the other nodes, so
-    /// they may repeat one that is still ahead of it.
-    pub(super) fn forget_epochs_ahead_of_clock(&mut self, survivors: &BTreeSet<BrokerId>) {
+    /// The survivors of a recovery have only their own terms and the clock to exceed the epochs of
+    /// the other nodes, so they may repeat one that is ahead of both.
+    pub(super) fn forget_epochs_ahead_of<D: Disk>(&mut self, survivors: &[StoppedNode<D>]) {
         let now = self.world.nodes[0].clock(self.world.schedule.now());
-        let by_clock = LeaderEpoch::from(term_of_clock(now.wall));
-        (self.world.leaders)
-            .retain(|&(_, epoch), (node, _)| epoch <= by_clock || survivors.contains(node));
+        self.world.leaders.retain(|&(id, epoch), (leader, _)| {
+            let terms = survivors.iter().filter_map(|node| {
+                let (group, _) = node.shard.local_replica(id)?;
+                Some(node.shard.log_end(group)?.term)
+            });
+            epoch <= LeaderEpoch::from(terms.fold(term_of_clock(now.wall), Ord::max))
+                || survivors.iter().any(|node| node.survivor.node == *leader)
+        });
     }
 
     /// Waits for up to a minute.
