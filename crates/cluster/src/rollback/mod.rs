@@ -555,7 +555,8 @@ impl Guard {
                     && !self.awaited(&survey, now.tick).is_empty());
             // The terms must not be raised among replicas that an unclean election has discarded.
             let raises_term = self.may_have_lost_terms(&survey) || self.starts_cold(&survey);
-            if !awaits_proof && (is_metadata || image.is_some() || !raises_term) {
+            let needs_image = raises_term || self.may_have_led_alone(&survey);
+            if !awaits_proof && (is_metadata || image.is_some() || !needs_image) {
                 self.release_one(shard, group, &survey, may_trust, now);
             }
             if !shard.log_end(group).is_some_and(|end| end.is_restrained) {
@@ -633,6 +634,12 @@ impl Guard {
     fn may_have_lost_terms(&self, survey: &Survey<'_>) -> bool {
         let may_be_restored = self.history.may_be_restored() || self.is_rolled_back(survey);
         may_be_restored && survey.own.votes() && !survey.has_leader()
+    }
+
+    /// Whether one of two replicas may have led alone in a start that it could not save. Only the
+    /// registration of that start shows it, because no witness was told.
+    fn may_have_led_alone(&self, survey: &Survey<'_>) -> bool {
+        self.may_be_reverted && survey.own.voters.len() == 2 && !survey.has_leader()
     }
 
     /// Whether the replica was rolled back, before this start or before one that could not open it.

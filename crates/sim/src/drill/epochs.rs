@@ -4,7 +4,7 @@ use thalweg_metadata::record::Role;
 use thalweg_model::{BrokerId, LeaderEpoch};
 
 use super::{Drill, DrillOutcome, TOPIC_PREFIX};
-use crate::node::Crash;
+use crate::node::{Crash, SaveFaults};
 use crate::violation::Violation;
 
 const NODES: [BrokerId; 3] = [BrokerId(1), BrokerId(2), BrokerId(3)];
@@ -64,6 +64,32 @@ pub fn lose_sole_voter_and_grant(seed: u64) -> DrillOutcome {
         drill.restore(controller, false);
         drill.start(&[controller, sole_voter].into())?;
         drill.pass(3_000)?;
+        drill.continue_after(forgotten)
+    })
+}
+
+/// One of two replicas leads alone in a start that it cannot save, and its volume is then reverted.
+#[must_use]
+pub fn revert_unsaved_sole_voter(seed: u64) -> DrillOutcome {
+    let [_, absent, sole_voter] = NODES;
+    let roles = vec![Role::Controller, Role::Broker, Role::Broker];
+    Drill::run(seed, roles, true, |drill| {
+        drill.kill(sole_voter);
+        drill.back_up(sole_voter);
+        drill.world.node(sole_voter).set_save_faults(SaveFaults {
+            delay_ms_max: 0,
+            failure_percent: 100,
+        });
+        drill.start(&[sole_voter].into())?;
+        drill.pass(5_000)?;
+        drill.kill(absent);
+        drill.pass(3_000)?;
+        let forgotten = drill.await_epoch()?;
+
+        drill.kill(sole_voter);
+        drill.restore(sole_voter, false);
+        let node = drill.world.node(sole_voter);
+        node.set_save_faults(SaveFaults::default());
         drill.continue_after(forgotten)
     })
 }

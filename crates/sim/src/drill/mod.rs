@@ -21,6 +21,7 @@ use thalweg_replica::CacheLimits;
 
 pub use self::epochs::{
     lose_sole_voter_and_grant, restart_reverted_nodes, return_after_unproven_revert,
+    revert_unsaved_sole_voter,
 };
 use self::ledger::Ledger;
 pub use self::scripts::{

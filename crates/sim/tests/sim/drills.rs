@@ -4,7 +4,7 @@ use thalweg_sim::{
     Histories, Trimmed, lose_sole_voter_and_grant, recover_beside_follower_of_restored,
     recover_restored_and_intact, restart_reverted_nodes, restore_beside_damaged_partner,
     return_after_unproven_revert, return_folders_with_cached_record, return_with_reused_replica_id,
-    run_drill,
+    revert_unsaved_sole_voter, run_drill,
 };
 
 use crate::situation::search;
@@ -99,6 +99,16 @@ fn assert_passes_with(seed: u64, events: &[&str]) {
 #[test]
 fn one_of_two_replicas_repeats_no_epoch_of_a_partner_whose_grant_is_lost() {
     assert_eq!(lose_sole_voter_and_grant(1).outcome.violation, None);
+}
+
+#[test]
+fn a_reverted_sole_voter_repeats_no_epoch_of_a_start_that_it_could_not_save() {
+    // The seed decides whether the survey is complete before the node has registered.
+    for seed in 1..=8 {
+        let outcome = revert_unsaved_sole_voter(seed).outcome;
+        assert_eq!(outcome.violation, None, "seed {seed}");
+    }
+    assert_passes_with(770_004_229, &["a save fails"]);
 }
 
 #[test]
