@@ -104,6 +104,39 @@ fn expired_certificates_are_named_and_replacing_them_heals_the_cluster() {
 }
 
 #[test]
+fn another_security_protocol_is_named_and_correcting_it_heals_the_cluster() {
+    let folder = tempfile::tempdir().unwrap();
+    let keystore = folder.path().join("node.pem");
+    let parts = ["leaf.key", "server.pem"].map(|name| fs::read(file(name)).unwrap());
+    fs::write(&keystore, parts.concat()).unwrap();
+    let mut nodes = TestCluster::start(VOTERS, |id| format!("{id}@"));
+    create_on(&nodes, "t", &[1, 2, 3]);
+    cli(nodes.node(0), "produce t -v before");
+
+    let plain = nodes.settings[2].2.clone();
+    nodes.settings[2].2.extend([
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL".to_owned(),
+        format!("ssl.keystore.location={}", keystore.display()),
+        format!("ssl.truststore.location={}", file("ca.pem").display()),
+    ]);
+    redirect(&mut nodes, 2, &[]);
+    await_safe_advice(
+        nodes.node(0),
+        &["cannot reach node 3, which is running", "security protocol"],
+    );
+    assert_cli_fails(
+        nodes.node(0),
+        "cluster give-up 3 --yes",
+        "node 3 is running",
+    );
+
+    nodes.settings[2].2 = plain;
+    redirect(&mut nodes, 2, &[]);
+    cli(nodes.node(0), "cluster health --wait --timeout 2m");
+    assert_eq!(nodes.records(), ["before"]);
+}
+
+#[test]
 fn a_node_can_be_given_up_once_nothing_listens_at_its_address() {
     let mut nodes = TestCluster::start(VOTERS, |id| format!("{id}@"));
     let voters = nodes.settings[0].2.iter().find(|it| it.starts_with(VOTERS));
