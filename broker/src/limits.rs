@@ -172,7 +172,7 @@ pub(crate) const TOPICS_PER_STEP: usize = 200;
 /// The topics that one change of the metadata deletes, at about 0.02 ms each with five groups' offsets.
 pub(crate) const DELETED_TOPICS_PER_STEP: usize = 500;
 
-/// The replicas that are created or removed without a pause. Creating one takes about 0.04 ms.
+/// The replicas that are created, reassigned or removed without a pause. Creating one takes about 0.04 ms.
 pub(crate) const REPLICAS_PER_STEP: usize = 256;
 
 /// A Produce request with more partitions than this is decoded in one step and appended in another.

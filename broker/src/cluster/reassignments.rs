@@ -1,7 +1,6 @@
 //! Drives partition reassignments: leaders report their completion, and obsolete replicas are
 //! removed. [`thalweg_cluster::reassignment`] explains why each one involves the controller.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -16,7 +15,7 @@ use thalweg_model::{TopicPartition, Uuid};
 use tokio::time::{sleep, timeout};
 
 use super::Cluster;
-use crate::limits::REASSIGNMENT_CHECK_INTERVAL;
+use crate::limits::{REASSIGNMENT_CHECK_INTERVAL, REPLICAS_PER_STEP};
 use crate::peers::subjects;
 
 /// Periodically advances the reassignments.
@@ -79,16 +78,16 @@ impl Cluster {
         let completed = self
             .partitions
             .with_shard(|shard| completed_reassignments(shard, &image));
-        if completed.is_empty() {
-            return;
-        }
-        let partitions = completed.iter().map(MovedPartition::from).collect();
-        // A failed report is repeated in the next round.
-        if let Err(error) = self
-            .request_controller(ControllerCommand::Moved(Moved { partitions }))
-            .await
-        {
-            tracing::warn!(%error, "failed to report {} completed reassignments; retrying", completed.len());
+        for step in completed.chunks(REPLICAS_PER_STEP) {
+            let partitions = step.iter().map(MovedPartition::from).collect();
+            // A failed report is repeated in the next round.
+            if let Err(error) = self
+                .request_controller(ControllerCommand::Moved(Moved { partitions }))
+                .await
+            {
+                tracing::warn!(%error, "failed to report {} completed reassignments; retrying", step.len());
+                return;
+            }
         }
     }
 
@@ -110,10 +109,9 @@ impl Cluster {
         });
         self.note_quarantined(quarantined);
         self.on_replicas_removed(&removed);
-        let image = self.image();
-        let topics: BTreeSet<_> = removed.iter().map(|partition| partition.topic).collect();
-        for topic in topics.iter().filter_map(|&topic| image.topic_by_id(topic)) {
-            self.reconcile_topic(topic);
+        for TopicPartition { topic, partition } in removed {
+            let position = usize::try_from(partition.0).unwrap_or(0);
+            self.backlog.reconcile_later(topic, position);
         }
     }
 

@@ -7,19 +7,23 @@ use thalweg_model::compression::Compression;
 use thalweg_model::{ProducerEpoch, ProducerId};
 use thalweg_wire::Str;
 use thalweg_wire::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use thalweg_wire::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
 use thalweg_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use thalweg_wire::messages::create_topics_request::CreatableTopic;
 use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 use thalweg_wire::messages::{
-    AlterConfigsRequest, ConsumerGroupHeartbeatRequest, CreatePartitionsRequest,
-    CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest, FindCoordinatorRequest,
-    ProduceRequest,
+    AlterConfigsRequest, AlterPartitionReassignmentsRequest, ConsumerGroupHeartbeatRequest,
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
+    FindCoordinatorRequest, ProduceRequest,
 };
 
 use crate::harness::{
     Broker, Client, batch, eventually, fetch_request, produce_request, topic_produce_data,
 };
 use crate::metrics::{ANY_PORT, MetricsPage};
+use crate::moves::partitions_of;
 use crate::trio::{COMBINED, TestCluster, create};
 use crate::views::create_view;
 
@@ -392,6 +396,57 @@ fn a_replicated_topic_of_several_steps_can_be_created_again_at_once() {
             clients[0].call(&delete, 5).unwrap().responses[0].error_code,
             0
         );
+    }
+}
+
+#[test]
+fn one_request_reassigns_many_partitions_with_their_records() {
+    const PARTITIONS: i32 = 260;
+    const INVALID_REQUEST: i16 = 42;
+    let cluster = TestCluster::start_roles(&[COMBINED; 3]);
+    let mut clients = [0, 1, 2].map(|node| cluster.node(node).connect());
+    create_topics(cluster.node(0), 1, PARTITIONS);
+    let sample = [0, 255, 256, PARTITIONS - 1];
+    for partition in sample {
+        let records = batch(&[partition.to_be_bytes().to_vec()], None);
+        let writes = |client: &mut Client| {
+            let written = client.produce("many.000", partition, records.clone());
+            written.unwrap().0 == 0
+        };
+        assert!(eventually(|| clients.iter_mut().any(writes)));
+    }
+
+    // The second request names the first partition again at its end.
+    for count in [PARTITIONS, PARTITIONS + 1] {
+        let to_last_node = |at| ReassignablePartition {
+            partition_index: at % PARTITIONS,
+            replicas: Some(vec![3]),
+        };
+        let request = AlterPartitionReassignmentsRequest {
+            topics: vec![ReassignableTopic {
+                name: Str::from("many.000"),
+                partitions: (0..count).map(to_last_node).collect(),
+            }],
+            ..AlterPartitionReassignmentsRequest::default()
+        };
+        let response = clients[0].call(&request, 0).unwrap();
+        let results = response.responses.iter().flat_map(|it| &it.partitions);
+        let code = |at| if at < PARTITIONS { 0 } else { INVALID_REQUEST };
+        assert_eq!(
+            Vec::from_iter(results.map(|it| (it.partition_index, it.error_code))),
+            Vec::from_iter((0..count).map(|at| (at % PARTITIONS, code(at))))
+        );
+    }
+    assert!(eventually(|| {
+        let partitions = partitions_of(&cluster, "many.000");
+        let moved = partitions.iter().filter(|it| it.replica_nodes == [3]);
+        moved.map(|it| it.partition_index).eq(0..PARTITIONS)
+    }));
+    for partition in sample {
+        let written = [(0, partition.to_be_bytes().to_vec())];
+        assert!(eventually(|| clients[2]
+            .read_all("many.000", partition)
+            .is_ok_and(|it| it == written)));
     }
 }
 

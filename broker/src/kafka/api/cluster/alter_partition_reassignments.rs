@@ -6,7 +6,9 @@
 //! replica list cancels an ongoing reassignment.
 //! - 1: whether the replication factor may change.
 //!
-//! Not done: the request's timeout is ignored; the wait lasts one group commit.
+//! Not done: the request's timeout is ignored; the wait lasts a group commit for every 256 partitions.
+
+use std::collections::BTreeSet;
 
 use thalweg_metadata::controller::{PartitionReassignment, ReassignPartitions, Refusal};
 use thalweg_model::{BrokerId, ErrorCode};
@@ -21,6 +23,7 @@ use thalweg_wire::{ApiKey, Str};
 use crate::errors;
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
+use crate::limits::REPLICAS_PER_STEP;
 
 pub(in crate::kafka::api) const API: Api =
     Api::new(ApiKey::AlterPartitionReassignments, 0, 1, handle).for_controller();
@@ -33,15 +36,6 @@ async fn serve(
     request: AlterPartitionReassignmentsRequest,
     caller: Caller,
 ) -> AlterPartitionReassignmentsResponse {
-    let command = ReassignPartitions {
-        moves: reassignments(&request),
-        may_change_factor: request.allow_replication_factor_change,
-    };
-    let pending = caller
-        .kafka
-        .cluster
-        .command(|controller| controller.reassign_and_pin(&command));
-
     let mut response = AlterPartitionReassignmentsResponse {
         allow_replication_factor_change: request.allow_replication_factor_change,
         // Kafka does not pass an empty request to its controller, so the message is empty instead
@@ -49,14 +43,39 @@ async fn serve(
         error_message: request.topics.is_empty().then(Str::default),
         ..AlterPartitionReassignmentsResponse::default()
     };
-    match pending.await {
+    match reassign(&request, &caller).await {
         Ok(replies) => response.responses = responses(&request, replies),
-        Err(error) => {
-            (response.error_code, response.error_message) = errors::refusal(&error.refusal());
-        }
+        Err(refusal) => (response.error_code, response.error_message) = errors::refusal(&refusal),
     }
 
     response
+}
+
+/// Records the reassignments, in several changes of the metadata if there are many. If one of these
+/// fails, the earlier ones stay in effect.
+async fn reassign(
+    request: &AlterPartitionReassignmentsRequest,
+    caller: &Caller,
+) -> Result<Vec<Result<(), Refusal>>, Refusal> {
+    let moves = reassignments(request);
+    // The controller refuses a repeated partition only within one command.
+    let distinct = BTreeSet::from_iter(moves.iter().map(|it| (&it.topic, it.partition))).len();
+    let step = if distinct < moves.len() {
+        moves.len()
+    } else {
+        REPLICAS_PER_STEP
+    };
+    let mut replies = Vec::with_capacity(moves.len());
+    for moves in moves.chunks(step) {
+        let command = ReassignPartitions {
+            moves: moves.to_vec(),
+            may_change_factor: request.allow_replication_factor_change,
+        };
+        let cluster = &caller.kafka.cluster;
+        let recorded = cluster.command(|it| it.reassign_and_pin(&command)).await;
+        replies.extend(recorded.map_err(|error| error.refusal())?);
+    }
+    Ok(replies)
 }
 
 fn reassignments(request: &AlterPartitionReassignmentsRequest) -> Vec<PartitionReassignment> {
