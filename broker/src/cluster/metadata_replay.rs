@@ -72,10 +72,17 @@ impl Cluster {
             }
             Ok(events) => {
                 let mut replicas_left = self.replicas_per_step();
-                for events in events {
-                    match events {
+                let mut reconciled = BTreeSet::new();
+                for event in events {
+                    match event {
                         MetadataEvent::Current { removed } => self.reconcile_all(&removed),
-                        MetadataEvent::Changed(changes) => self.apply(&changes, &mut replicas_left),
+                        MetadataEvent::Changed(mut changes) => {
+                            // Each event has the newest state of its topics, so once is enough.
+                            // A view copies its source's route, which a later event may change.
+                            (changes.topics_changed)
+                                .retain(|it| it.view_of.is_some() || reconciled.insert(it.id));
+                            self.apply(&changes, &mut replicas_left);
+                        }
                     }
                 }
                 self.stop_if_removed();
