@@ -117,6 +117,16 @@ impl World {
         )
     }
 
+    /// Waits until either of two replicas could continue alone. Writes still stall when all is
+    /// healed, so a disk can count as slow again, which makes its partner the sole voter.
+    pub(crate) fn await_pairs_in_sync(&mut self) -> Result<(), Violation> {
+        self.run_until_none(
+            self.schedule.now().0 + SETTLE_US,
+            "both of two replicas vote when all is healed",
+            Self::pairs_out_of_sync,
+        )
+    }
+
     fn await_reassignments(&mut self, deadline_us: u64) -> Result<(), Violation> {
         // A log may have thousands of small segments, which are copied one after the other.
         self.run_until_none(

@@ -55,6 +55,8 @@ struct Partition {
     confirmed_deletion: i64,
     /// The highest offset in any request to delete records.
     requested_deletion: i64,
+    /// The epoch of the last election that may have salvaged a log with gaps.
+    salvaged_in: Option<LeaderEpoch>,
 }
 
 /// The batches in one replica's log.
@@ -293,7 +295,11 @@ impl Oracle {
             } else {
                 base == next
             };
-            if !is_contiguous || end.value() <= next {
+            let follows_lost_records = base > next
+                && state
+                    .salvaged_in
+                    .is_some_and(|epoch| batch.header().leader_epoch < epoch.value());
+            if !(is_contiguous || follows_lost_records) || end.value() <= next {
                 let detail = format!("{partition}: {base}..{end} where {next} was due");
                 return Err(Violation::new("a reader finds no gap", detail));
             }
@@ -340,6 +346,11 @@ impl Oracle {
             }
         }
         Ok(())
+    }
+
+    /// Accepts gaps before the batches of earlier epochs, as a salvage leaves them (ADR 0036).
+    pub(crate) fn allow_gaps_before(&mut self, partition: TopicPartition, epoch: LeaderEpoch) {
+        self.partition_mut(partition).salvaged_in = Some(epoch);
     }
 
     /// Reduces a partition's expected state to one replica's contents. Returns the number of

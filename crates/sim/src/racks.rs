@@ -57,6 +57,7 @@ impl World {
             return Ok(());
         };
         self.await_complete_quorum()?;
+        self.await_pairs_in_sync()?;
         let rack = self.rack_of(id);
         let mut partitions = self.catalog.partitions();
         partitions.retain(|&partition| self.survives(partition, &rack));

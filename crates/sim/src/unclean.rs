@@ -163,6 +163,13 @@ impl World {
                 .replicas
                 .iter()
                 .find(|candidate| candidate.id == elected.replica);
+            if elected.replica >= elected.first_new
+                && let Some(winner) = replica
+                && self.node(winner.broker).unreplayed.contains(&partition)
+            {
+                self.oracle
+                    .allow_gaps_before(partition, LeaderEpoch::from(elected.term));
+            }
             let contents = replica.and_then(|winner| {
                 let salvageable = self.elections.salvageable.get(&winner.broker).cloned();
                 salvageable.or_else(|| {

@@ -488,7 +488,7 @@ fn flipped_bits_are_repaired_or_the_disk_is_replaced() {
 
 #[test]
 fn unclean_election_loses_only_records_the_elected_replica_lacked() {
-    search("an election gives up batches", [500_323], |seed| {
+    search("an election gives up batches", [500_372], |seed| {
         production(5).check(seed).batches_given_up > 0
     });
 }
@@ -574,11 +574,40 @@ fn bypassed_node_with_an_uncommitted_record_rejoins_once_it_is_given_up() {
         .reach(&[710_001_217], &events);
 }
 
+/// A restored node bypassed one node, and another after a restart. The operator knew only of the
+/// first, so the second was never given up.
+#[test]
+fn node_that_is_bypassed_in_a_later_start_is_given_up() {
+    let events = ["# shows a rollback", "has diverged", "# is given up"];
+    production(3)
+        .saving_messages()
+        .reach(&[781_001_973], &events);
+}
+
 /// The leader of an idle partition went from three voters to two, of which one had just lost its
 /// disk.
 #[test]
 fn replica_is_removed_only_after_the_remaining_replicas_have_responded() {
     production(5).reach(&[500_343], &["loses its disk"]);
+}
+
+/// A write stalled during the final checks, and the rack of the partner that took over was lost.
+#[test]
+fn rack_is_lost_only_when_both_of_two_replicas_vote() {
+    let events = ["healed", "is too slow", "replicas take over", "the rack of"];
+    production(4)
+        .saving_messages()
+        .reach(&[781_001_650], &events);
+}
+
+/// A bit flipped in a journal, and the replica's unsynced segments were salvaged later. The reader
+/// raised a false alarm at their gaps.
+#[test]
+fn reader_accepts_the_gaps_of_a_replica_salvaged_without_its_journal() {
+    let events = ["a bit flips", "cannot be saved", "that are lost"];
+    production(5)
+        .saving_messages()
+        .reach(&[781_002_607], &events);
 }
 
 #[test]

@@ -150,6 +150,8 @@ pub(crate) struct SimNode {
     flipped: Flipped,
     /// A bit of the journal has flipped since the node last ran.
     has_flipped_journal: bool,
+    /// The partitions whose replicas could not be opened after that. Their folders may have gaps.
+    pub(crate) unreplayed: Vec<TopicPartition>,
     disk: SimDisk,
     backup: Option<Backup>,
     /// The state of its replicas when it last went down.
@@ -170,6 +172,8 @@ pub(crate) struct SimNode {
     /// The entries of [`Self::trusted_after`] from earlier incarnations, since the disk was last
     /// restored.
     trusted_before: BTreeMap<TopicPartition, BTreeSet<BrokerId>>,
+    /// Like `trusted_before`, but with the entry of every incarnation instead of only the first.
+    all_trusted_before: Vec<(TopicPartition, BTreeSet<BrokerId>)>,
     /// See [`Self::note_trusted_in_backup`].
     trusted_in_backup: BTreeMap<TopicPartition, BTreeSet<BrokerId>>,
     /// The part of [`Self::bulk_bytes`] from earlier incarnations.
@@ -218,6 +222,7 @@ impl SimNode {
             clock_offset_ms: later_ms + ahead - i64::try_from(offset).unwrap_or(0),
             clock_per_mille: (1000 - drift + random.below(2 * drift + 1)) * swarm.clock_speedup,
             trusted_before: BTreeMap::new(),
+            all_trusted_before: Vec::new(),
             trusted_in_backup: BTreeMap::new(),
             profile: (swarm.operators > 0).then(|| NodeProfile {
                 directory: random_uuid(&mut random),
@@ -249,6 +254,7 @@ impl SimNode {
             may_start_damaged: false,
             flipped: Flipped::new(),
             has_flipped_journal: false,
+            unreplayed: Vec::new(),
             backup: None,
             last_replica_states: ReplicaStates::default(),
             disk: SimDisk::new(random.roll()),
@@ -322,6 +328,10 @@ impl SimNode {
             return Err(Violation::new("a node starts after any crash", detail));
         }
 
+        if self.has_flipped_journal {
+            self.unreplayed
+                .extend(shard.damaged().map(|damaged| damaged.partition));
+        }
         self.incarnation += 1;
         self.has_flipped_journal = false;
         let profile = self.profile.clone();
@@ -564,6 +574,7 @@ impl SimNode {
         self.disk = SimDisk::new(self.random.roll());
         self.backup = None;
         self.flipped.clear();
+        self.unreplayed.clear();
         self.has_flipped_journal = false;
         if let Some(profile) = &mut self.profile {
             profile.directory = random_uuid(&mut self.random);

@@ -34,12 +34,16 @@ impl SimNode {
             self.trusted_after(partition),
             self.trusted_in_backup.get(&partition),
         ];
-        votes.into_iter().flatten().any(|it| !it.contains(&node))
+        let earlier = self.all_trusted_before.iter();
+        let earlier = earlier.filter(|it| it.0 == partition).map(|it| &it.1);
+        let mut votes = votes.into_iter().flatten().chain(earlier);
+        votes.any(|it| !it.contains(&node))
     }
 
     /// Forgets earlier assumptions, because they do not apply to the next rollback.
     pub(super) fn forget_trusted(&mut self) {
         self.trusted_before.clear();
+        self.all_trusted_before.clear();
         if let Some(driver) = self
             .running
             .as_mut()
@@ -68,6 +72,7 @@ impl SimNode {
             if end.map(|end| end.last.0) > *last_term {
                 let kept = self.trusted_before.entry(partition);
                 kept.or_insert_with(|| reached.clone());
+                self.all_trusted_before.push((partition, reached.clone()));
             }
         }
     }
