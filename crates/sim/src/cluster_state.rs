@@ -160,16 +160,6 @@ impl World {
         pairs
     }
 
-    /// Partitions with two replicas of which one votes alone, or may be about to.
-    pub(crate) fn pairs_out_of_sync(&self) -> Vec<TopicPartition> {
-        let mut pairs = self.pairs();
-        pairs.retain(|&id| {
-            let assignment = self.catalog.image.partition(id);
-            assignment.is_some_and(|assigned| !self.is_pair_in_sync(id, assigned))
-        });
-        pairs
-    }
-
     /// Whether the leader lists both replicas in the ISR, and neither is about to continue alone.
     fn is_pair_in_sync(&self, id: TopicPartition, partition: &PartitionImage) -> bool {
         let granted = partition

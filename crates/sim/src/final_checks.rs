@@ -42,11 +42,7 @@ impl World {
         }
         self.await_balance()?;
         self.await_reassignments(deadline_us)?;
-        self.run_until_none(
-            deadline_us + 10 * SETTLE_US,
-            "both of two replicas are in the ISR when all is healed",
-            Self::incomplete_pairs,
-        )?;
+        self.await_complete_pairs(deadline_us)?;
         // A deposed leader that was isolated keeps responding as leader until its quorum check
         // fails.
         self.run_until_none(
@@ -117,13 +113,12 @@ impl World {
         )
     }
 
-    /// Waits until either of two replicas could continue alone. Writes still stall when all is
-    /// healed, so a disk can count as slow again, which makes its partner the sole voter.
-    pub(crate) fn await_pairs_in_sync(&mut self) -> Result<(), Violation> {
+    /// Waits until either of two replicas could continue alone.
+    pub(crate) fn await_complete_pairs(&mut self, deadline_us: u64) -> Result<(), Violation> {
         self.run_until_none(
-            self.schedule.now().0 + SETTLE_US,
-            "both of two replicas vote when all is healed",
-            Self::pairs_out_of_sync,
+            deadline_us + 10 * SETTLE_US,
+            "both of two replicas are in the ISR when all is healed",
+            Self::incomplete_pairs,
         )
     }
 

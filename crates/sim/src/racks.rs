@@ -57,7 +57,8 @@ impl World {
             return Ok(());
         };
         self.await_complete_quorum()?;
-        self.await_pairs_in_sync()?;
+        // Writes still stall when all is healed, so a partner may have taken over again.
+        self.await_complete_pairs(self.schedule.now().0)?;
         let rack = self.rack_of(id);
         let mut partitions = self.catalog.partitions();
         partitions.retain(|&partition| self.survives(partition, &rack));
