@@ -188,10 +188,14 @@ impl<D: Disk> Shard<D> {
     /// The epoch is not checked.
     ///
     /// # Errors
-    /// The partition is not here, or the offset is outside this replica's log.
+    /// The partition is not here, the offset is outside this replica's log, or that log may have
+    /// records that an unclean election has discarded.
     pub fn read_at_replica(&mut self, request: &ReadRequest) -> Result<Read<D>, AccessError> {
         let replica = self.replicas.get_mut(&request.group);
         let replica = replica.ok_or(AccessError::UnknownPartition)?;
+        if replica.may_have_discarded_records() {
+            return Err(AccessError::NotLeader);
+        }
 
         let mut read = replica.read_committed(request);
         let mut retries = 0..REBUILDS_PER_READ_MAX;
@@ -244,7 +248,8 @@ impl<D: Disk> Shard<D> {
     /// committed records there, but may lack the newest.
     ///
     /// # Errors
-    /// The partition is not here, this replica knows no leader, or the reader's epoch differs.
+    /// The partition is not here, this replica knows no leader, the reader's epoch differs, or the
+    /// log may have records that an unclean election has discarded.
     pub fn follower_marks(
         &self,
         group: GroupId,
@@ -255,6 +260,9 @@ impl<D: Disk> Shard<D> {
         let RaftRole::Follower { leader: Some(_) } = replica.group.role() else {
             return Err(AccessError::NotLeader);
         };
+        if replica.may_have_discarded_records() {
+            return Err(AccessError::NotLeader);
+        }
         check_epoch(epoch, LeaderEpoch::from(replica.group.term()))?;
         Ok(replica.marks())
     }

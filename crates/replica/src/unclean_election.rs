@@ -65,6 +65,13 @@ impl<D: Disk> Replica<D> {
             .is_some_and(|election| last_term < election.term)
     }
 
+    /// Whether another replica has won an unclean election, and this log has no entry since. An
+    /// heir's high watermark cannot fall below a deletion, so it may cover discarded records.
+    pub(crate) fn may_have_discarded_records(&self) -> bool {
+        let own = self.spec.replica;
+        self.predates_election() && self.unclean.is_some_and(|election| election.replica != own)
+    }
+
     /// The term from which this replica must lead alone, if that reset is still pending.
     pub(crate) fn awaits_reset(&self) -> Option<Term> {
         let election = self.unclean?;

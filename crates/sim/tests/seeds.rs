@@ -610,6 +610,16 @@ fn reader_accepts_the_gaps_of_a_replica_salvaged_without_its_journal() {
         .reach(&[781_002_607], &events);
 }
 
+/// A deletion kept an heir's high watermark above records that the election had discarded. A
+/// consumer read them there, at offsets that the new leader then gave to other records.
+#[test]
+fn heir_serves_no_records_that_an_unclean_election_has_discarded() {
+    let events = ["has elected", "continues without", "installed a snapshot"];
+    production(4)
+        .saving_messages()
+        .reach(&[783_000_330], &events);
+}
+
 #[test]
 fn nodes_erase_their_journals_under_faults() {
     runs(Lag, 3, 2).sample([5_000_000, 5_000_001]);
