@@ -14,6 +14,7 @@ use crate::{Keyed, Node, Operator, Plan, Reducer, Table};
 const FINDING: &str = "planned.";
 const EXACT: &str = "exact";
 const VIEW: &str = "view";
+const READ: &str = "read";
 
 fn finding(table: &str, what: &str) -> String {
     format!("{FINDING}{table}/{what}")
@@ -196,5 +197,17 @@ impl Plan {
         settings
             .filter_map(|(key, text)| Some((key.strip_prefix(&prefix)?.to_owned(), text.clone())))
             .collect()
+    }
+
+    /// Records the source type with which a column that the job reads was planned.
+    #[doc(hidden)]
+    pub fn set_read_type(&mut self, table: &str, column: &str, text: String) {
+        self.set_source_type(&finding(table, READ), column, text);
+    }
+
+    /// Like [`Self::source_types`], for a table that the job reads.
+    #[doc(hidden)]
+    pub fn read_types(&self, table: &str) -> Vec<(String, String)> {
+        self.source_types(&finding(table, READ))
     }
 }

@@ -198,6 +198,13 @@ pub trait Source {
         Cut::Whole
     }
 
+    /// Finds out whether the columns still have these source types, with which a view was planned.
+    /// It precedes each commit, and [`Self::incomplete`] tells the result.
+    #[doc(hidden)]
+    fn check_definition(&mut self, _planned: &[(String, String)]) -> Result<()> {
+        Ok(())
+    }
+
     /// Says what the job is doing while its results are incomplete. The table's name follows.
     #[doc(hidden)]
     fn incomplete(&self) -> Option<&'static str> {

@@ -79,6 +79,8 @@ impl Partition {
 /// An open source, with the state of its partitions.
 struct Input {
     table: String,
+    /// The source types with which its columns were planned.
+    read_types: Vec<(String, String)>,
     /// The open source, or `None` if it ended for good in an earlier run.
     source: Option<Box<dyn Source>>,
     partitions: Vec<Partition>,
@@ -172,6 +174,7 @@ impl Inputs {
                 .filter(|timeout| !timeout.is_zero());
             inputs.push(Input {
                 table: table.name.clone(),
+                read_types: plan.read_types(&table.name),
                 source,
                 partitions: Vec::new(),
                 has_watermark: planned.has_watermark,
@@ -243,6 +246,14 @@ impl Inputs {
             .map(|(_, it)| it.cut())
             .max()
             .unwrap_or_default()
+    }
+
+    /// Has each source find out whether its table is still defined as the job was planned.
+    pub(super) fn check_definitions(&mut self) -> Result<()> {
+        self.0.iter_mut().try_for_each(|it| match &mut it.source {
+            Some(source) => source.check_definition(&it.read_types),
+            None => Ok(()),
+        })
     }
 
     /// Says which source has yet to reach the present state of its table.

@@ -606,6 +606,7 @@ impl<'a> Pipeline<'a> {
             let (mut memory, engine, _) = self.parts();
             return memory.send_part(changes, engine);
         }
+        self.inputs.check_definitions()?;
         // Readers learn of a loss before the results that it concerns pass for complete.
         if self.goal.is_none() {
             control.set_suspected_losses(self.inputs.suspected_losses());

@@ -93,6 +93,8 @@ pub(crate) struct Planner<'a> {
     has_dropped: bool,
     /// The declared types of the columns of each source.
     source_types: Vec<Vec<crate::ast::Declared>>,
+    /// Each column that is read and has a type in its database, with the name of its table.
+    read_types: Vec<(String, String, String)>,
     /// The `WITH` clauses in scope, innermost last.
     with: Vec<(String, usize, Option<inherited_order::Sorted>)>,
     /// The order of the query or the table that was planned last.
@@ -127,6 +129,7 @@ impl<'a> Planner<'a> {
             redefinitions: 0,
             has_dropped: false,
             source_types: Vec::new(),
+            read_types: Vec::new(),
             with: Vec::new(),
             sorted: None,
             namespaces: Default::default(),
@@ -287,6 +290,9 @@ impl<'a> Planner<'a> {
                     plan.set_source_type(&path.to_string(), column, source.to_string());
                 }
             }
+        }
+        for (table, column, text) in self.read_types {
+            plan.set_read_type(&table, &column, text);
         }
         plan.optimize_for(&|sink| self.connectors.stores_rows(sink));
         if let Some(sink) = plan.sink_with_volatile_join() {

@@ -135,6 +135,9 @@ impl Planner<'_> {
         if source == self.plan.sources.len() {
             let is_periodic = self.connectors.has_periodic_watermark(&table);
             self.source_types.push(types);
+            let read = definition.source_types.iter();
+            self.read_types
+                .extend(read.map(|it| (table.name.clone(), it.0.clone(), it.1.to_string())));
             self.plan.sources.push(Source {
                 watermark_interval_ms: is_periodic
                     .then_some(self.plan.settings.watermark_interval_ms),

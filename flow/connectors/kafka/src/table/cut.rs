@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use flow_connector_api::table::{CommitNumbers, Cut, Transactional};
 use flow_state::{Result, clock};
-use thalweg_client::tables::STATE;
+use thalweg_client::tables::{DEFINITION, STATE};
 use thalweg_client::{Client, OffsetAt};
 
 use super::current_rows::CurrentRows;
@@ -128,6 +128,7 @@ impl KafkaSource {
     /// Notes whether these records, if one of our database sources wrote them, leave the results
     /// incomplete.
     pub(super) fn note_captured(&mut self, index: usize, entries: &[Entry<'_>], decoded: &Decoded) {
+        self.used_columns.is_check_due = true;
         let own = &self.partitions[index];
         if own.notes.last_commit.is_none() || self.holds_at.is_some() {
             return;
@@ -135,6 +136,24 @@ impl KafkaSource {
         if self.table.wants_current_rows.get() && own.notes.backfill_until.is_none() {
             self.used_columns.note(entries, decoded);
         }
+    }
+
+    /// Compares the planned source types with those of the stored definition, which records do not
+    /// show. A source stores a definition before it commits records of it. The worker follows the same
+    /// definition, so no old record can leave a view that has followed with a notice.
+    pub(super) fn check_source_types(&mut self, planned: &[(String, String)]) -> Result<()> {
+        let table = &self.table;
+        if table.wants_current_rows.get()
+            && self.used_columns.needs_definition()
+            && let Some(topic) = table.scan.topics.single()
+        {
+            let request = table.client.table_entries(Some(topic));
+            let entries = table.context.runtime.block_on(request)?;
+            let definition = entries.get(topic).and_then(|it| it.get(DEFINITION));
+            self.used_columns
+                .compare_source_types(planned, definition.map(String::as_str));
+        }
+        Ok(())
     }
 
     /// Notes where the partitions end, once their writer has completed its snapshot or backfill. Its
@@ -159,6 +178,8 @@ impl KafkaSource {
             partition.snapshot_end = end;
         }
         self.snapshot_check_due = None;
+        // A snapshot can end with a new definition, and without a new record.
+        self.used_columns.is_check_due = true;
         Ok(())
     }
 
@@ -200,7 +221,7 @@ impl KafkaSource {
             Some("still reading the existing rows of")
         } else if self.may_have_outdated_rows() {
             Some("reading the compacted or reordered history of")
-        } else if self.used_columns.are_outdated {
+        } else if self.used_columns.are_outdated() {
             Some(super::ALTERED_INPUT)
         } else {
             let is_behind = |it: &Partition| {

@@ -785,6 +785,10 @@ impl Source for KafkaSource {
         self.current_cut()
     }
 
+    fn check_definition(&mut self, planned: &[(String, String)]) -> Result<()> {
+        self.check_source_types(planned)
+    }
+
     fn incomplete(&self) -> Option<&'static str> {
         self.unfinished_work()
     }

@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use flow_connector_api::source_host::{CapturedTable, SOURCE_TYPES_HEADER};
 use flow_format::json::parse_record;
 use flow_format::wrapped::{TYPES_HEADER, fields_of_header};
-use flow_model::{DataType, Field};
+use flow_model::{DataType, Field, SourceType};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use thalweg_model::batch::Record;
@@ -20,6 +21,12 @@ struct Envelope {
     after: BTreeMap<String, IgnoredAny>,
 }
 
+/// The part of a stored definition that describes a captured table.
+#[derive(Deserialize)]
+struct Definition {
+    captured: Option<(CapturedTable, IgnoredAny)>,
+}
+
 /// The columns that a job uses, and whether the table still has them.
 pub(super) struct UsedColumns {
     fields: Vec<(usize, Field)>,
@@ -30,7 +37,25 @@ pub(super) struct UsedColumns {
     fitting_types: Vec<u8>,
     /// The timestamp of the newest row. Those of a database source never fall.
     newest_ms: i64,
-    pub(super) are_outdated: bool,
+    is_newest_altered: bool,
+    /// The names of the used columns of text.
+    texts: Vec<String>,
+    /// The newest row's header of source types, which is empty if it has none of them.
+    newest_source_types: Option<Vec<u8>>,
+    has_other_source_types: bool,
+    /// Whether the job may have rows that are newer than the last comparison of source types.
+    pub(super) is_check_due: bool,
+}
+
+fn header<'a>(record: &Record<'a>, name: &str) -> Option<&'a [u8]> {
+    let mut headers = record.headers;
+    headers.find(|it| it.key == name.as_bytes())?.value
+}
+
+/// Whether a job that was planned for one source type is right for the other. It takes a `varchar`
+/// for text wherever it does not refuse a comparison.
+fn compares_alike(planned: Option<&SourceType>, now: Option<&SourceType>) -> bool {
+    planned == now || (now.is_none() && planned.is_some_and(SourceType::is_plain_text))
 }
 
 /// Whether values of one type keep their meaning in the other. A number that does not fit stops the job.
@@ -46,16 +71,63 @@ impl UsedColumns {
                 && (source.needs[*at].any() || source.table.primary_key.contains(at))
         });
         let key = source.table.primary_key.iter();
+        let fields = Vec::from_iter(used.map(|(at, column)| (at, column.field())));
+        let are_derived = source.table.options.get("debezium-json.lossless").is_some();
+        let texts = fields.iter().filter_map(|(_, field)| {
+            let is_text = SourceType::Opaque.tagged(&field.data_type) != field.data_type;
+            (are_derived && is_text).then(|| field.name.clone())
+        });
+        let texts = Vec::from_iter(texts);
         Self {
-            fields: used.map(|(at, column)| (at, column.field())).collect(),
+            fields,
             key: key
                 .map(|at| source.table.columns[*at].name.clone())
                 .collect(),
-            are_derived: source.table.options.get("debezium-json.lossless").is_some(),
+            are_derived,
             fitting_types: Vec::new(),
             newest_ms: i64::MIN,
-            are_outdated: false,
+            is_newest_altered: false,
+            texts,
+            newest_source_types: None,
+            has_other_source_types: false,
+            // The table may have changed before a restart.
+            is_check_due: true,
         }
+    }
+
+    pub(super) fn are_outdated(&self) -> bool {
+        self.is_newest_altered || self.has_other_source_types
+    }
+
+    /// Whether [`Self::compare_source_types`] has to precede the next commit.
+    pub(super) fn needs_definition(&self) -> bool {
+        !self.texts.is_empty() && (self.is_check_due || self.has_other_source_types)
+    }
+
+    /// Compares the planned source types with those of the topic's stored definition. Without one,
+    /// the newest row has them, as it has for the planner.
+    pub(super) fn compare_source_types(
+        &mut self,
+        planned: &[(String, String)],
+        definition: Option<&str>,
+    ) {
+        let stored = definition.and_then(|it| serde_json::from_str::<Definition>(it).ok());
+        let current = match stored.and_then(|it| it.captured) {
+            Some((table, _)) => Some(table.source_types),
+            None => self
+                .newest_source_types
+                .as_deref()
+                .map(|it| serde_json::from_slice(it).unwrap_or_default()),
+        };
+        self.is_check_due = false;
+        self.has_other_source_types = current.is_some_and(|types| {
+            self.texts.iter().any(|name| {
+                let planned = planned.iter().find(|it| it.0 == *name);
+                let planned = planned.and_then(|it| SourceType::parse(&it.1));
+                let now = types.get(name).and_then(|it| SourceType::parse(it));
+                !compares_alike(planned.as_ref(), now.as_ref())
+            })
+        });
     }
 
     /// Looks at the last new row among some records of one of our database sources.
@@ -75,14 +147,16 @@ impl UsedColumns {
         let is_missing =
             envelope.is_some_and(|row| nulls.any(|it| !row.after.contains_key(&it.1.name)));
         self.newest_ms = record.timestamp.0;
-        self.are_outdated = is_missing || (self.are_derived && self.is_redefined(record));
+        self.is_newest_altered = is_missing || (self.are_derived && self.is_redefined(record));
+        if !self.texts.is_empty() {
+            let source_types = header(record, SOURCE_TYPES_HEADER).unwrap_or_default();
+            self.newest_source_types = header(record, TYPES_HEADER).map(|_| source_types.to_vec());
+        }
     }
 
     /// Whether a record that names its types has other ones, or another key.
     fn is_redefined(&mut self, record: &Record<'_>) -> bool {
-        let mut headers = record.headers;
-        let header = headers.find(|it| it.key == TYPES_HEADER.as_bytes());
-        let Some(types) = header.and_then(|it| it.value) else {
+        let Some(types) = header(record, TYPES_HEADER) else {
             return false;
         };
         if types != self.fitting_types {
@@ -96,5 +170,67 @@ impl UsedColumns {
         }
         let key = record.key.and_then(key_columns).unwrap_or_default();
         !self.key.is_empty() && self.key != BTreeSet::from_iter(key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use flow_connector_api::table::declare;
+    use flow_model::{Changelog, Need};
+    use serde_json::json;
+
+    use super::*;
+
+    fn used_as(source_type: &str) -> [(String, String); 1] {
+        [("used".to_owned(), source_type.to_owned())]
+    }
+
+    fn source() -> flow_plan::Source {
+        let columns = [("used", DataType::String), ("other", DataType::String)];
+        flow_plan::Source {
+            table: declare(&columns, &[("debezium-json.lossless", "true")]),
+            needs: vec![Need::All, Need::Nothing],
+            changelog: Changelog::Retract,
+            needs_old_rows: false,
+            has_untracked_rows: false,
+            has_watermark: false,
+            watermark_lags: false,
+            watermark_interval_ms: None,
+        }
+    }
+
+    #[test]
+    fn a_used_column_that_compares_in_another_way_is_outdated() {
+        for (planned, now, is_outdated) in [
+            ("text", json!({}), false),
+            ("text", json!({"other": "citext"}), false),
+            ("text", json!({"used": "citext"}), true),
+            ("text", json!({"used": "char(3)"}), true),
+            ("citext", json!({"used": "citext"}), false),
+            ("citext", json!({}), true),
+            ("varchar", json!({}), false),
+            ("enum('a','b')", json!({"used": "enum('b','a')"}), true),
+        ] {
+            let mut columns = UsedColumns::new(&source());
+            assert!(columns.needs_definition(), "a restart needs no new record");
+            let definition = json!({"name": "t", "captured": [{"source_types": now}, 1]});
+            columns.compare_source_types(&used_as(planned), Some(&definition.to_string()));
+            assert_eq!(columns.are_outdated(), is_outdated, "{planned} {now}");
+            assert_eq!(columns.needs_definition(), is_outdated, "{planned} {now}");
+        }
+    }
+
+    #[test]
+    fn without_a_definition_only_a_row_tells_the_source_types() {
+        let mut columns = UsedColumns::new(&source());
+        for (header, is_outdated) in [
+            (None, false),
+            (Some(""), true),
+            (Some(r#"{"used":"citext"}"#), false),
+        ] {
+            columns.newest_source_types = header.map(|it| it.as_bytes().to_vec());
+            columns.compare_source_types(&used_as("citext"), None);
+            assert_eq!(columns.are_outdated(), is_outdated, "{header:?}");
+        }
     }
 }

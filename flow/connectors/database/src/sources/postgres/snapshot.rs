@@ -95,6 +95,8 @@ pub(super) async fn send(
     }
     session.client.batch_execute("COMMIT").await?;
 
+    // A view that gets the new rows must find their definition.
+    monitor.describe().await?;
     monitor.rewind(&catalog.moment);
     let end = Chunk {
         positions: monitor.take_positions(),

@@ -127,6 +127,34 @@ fn views_follow_the_migrations_of_mysql() {
 }
 
 #[test]
+fn a_view_has_a_notice_until_it_compares_as_its_column_does() {
+    let site = Site::start(Database::postgres(""));
+    site.database.sql(
+        "CREATE EXTENSION citext; CREATE TABLE t (id int PRIMARY KEY, c text);
+        INSERT INTO t VALUES (1, 'a'), (2, 'A'), (3, 'A')",
+    );
+    site.capture("shop", "shop", "tables: [t], topic-per-table: true");
+    let count = "SELECT count(*) AS n FROM t WHERE c = 'a'";
+    agree(&site, "counted", count);
+    // Only the second change rewrites the rows. The old comparisons would give 2, and then 0.
+    for (id, data_type) in [(4, "citext"), (5, "char(3)")] {
+        let before = site.database.sql(count);
+        site.database.sql(&format!(
+            "BEGIN; ALTER TABLE t ALTER c TYPE {data_type}; INSERT INTO t VALUES ({id}, 'a'); COMMIT"
+        ));
+        let after = site.database.sql(count);
+        crate::harness::wait_until("the view follows the type", || {
+            let mut query = site.psql("SELECT * FROM counted");
+            query.exit_code();
+            let (read, is_told) = (query.stdout(), !query.stderr().is_empty());
+            let is_right = [before.trim(), after.trim()].contains(&read.trim());
+            assert!(is_right || is_told, "{data_type}: {read}");
+            !is_told && read.trim() == after.trim()
+        });
+    }
+}
+
+#[test]
 fn values_keep_the_meaning_that_they_have_in_postgres() {
     let site = Site::start(Database::postgres(""));
     site.database.sql("CREATE TYPE level AS ENUM ('low', 'it''s', 'high'); CREATE DOMAIN code AS char(6);
