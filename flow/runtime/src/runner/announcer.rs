@@ -11,6 +11,7 @@ use thalweg_client::OffsetAt;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::earlier_rules::Hazards;
 use crate::catalog::Outputs;
 use crate::catalog::records::Records;
 use crate::catalog::stored::{Activity, Caveats, STARTING};
@@ -24,6 +25,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// An outage delays the end of a job by at most this time.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A job starts after this time even if it has not learned the source types of its inputs.
+const TYPES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where the rows in a job's tables come from when it starts.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,7 +61,15 @@ pub(super) async fn open(
     let caveats = async |earlier: Option<Caveats>| {
         let may_lack_rows =
             results != Results::Kept || earlier.as_ref().is_some_and(|it| it.lacks_expired_rows);
+        let hazards = Hazards::of(job);
+        let compares_as_text =
+            match timeout(TYPES_TIMEOUT, hazards.mistakes_types(home, true)).await {
+                Ok(Ok(is_mistaken)) => is_mistaken,
+                Ok(Err(_)) | Err(_) => earlier.as_ref().is_some_and(|it| it.compares_as_text),
+            };
         Caveats {
+            keeps_rounding_errors: hazards.retracts_doubles,
+            compares_as_text,
             incomplete: Some(STARTING.to_owned()),
             has_set_aside: match earlier {
                 Some(earlier) => earlier.has_set_aside,
@@ -95,6 +106,22 @@ pub(super) async fn await_expired_rows(plan: Arc<Plan>, home: Cluster, outputs: 
         if is_whole && home.client.metadata(Some(&[]), false).await.is_ok() {
             outputs
                 .update(|it| it.caveats.lacks_expired_rows = false)
+                .await;
+        }
+    }
+}
+
+/// Adds the notice about comparisons of text once an input has a type for which they are wrong. Its
+/// source may be upgraded, and so name its types, only after this job has started.
+pub(super) async fn await_source_types(hazards: Hazards, home: Cluster, outputs: Outputs) {
+    let mut pause = PAUSE_MIN;
+    while hazards.uses_text() {
+        sleep(pause).await;
+        pause = (pause * 2).min(PAUSE_MAX);
+        let is_told = outputs.caveats.borrow().compares_as_text;
+        if !is_told && hazards.mistakes_types(&home, false).await.unwrap_or(false) {
+            outputs
+                .update(|it| it.caveats.compares_as_text = true)
                 .await;
         }
     }

@@ -11,6 +11,7 @@ mod collectors;
 mod committer;
 mod draft;
 mod dropped;
+mod earlier_rules;
 mod frontier;
 mod holdback;
 mod inputs;
@@ -62,6 +63,7 @@ use announcer::{Announcer, Results};
 use claimant::Claimant;
 use committer::Committer;
 use draft::Setting;
+use earlier_rules::Hazards;
 use frontier::lower_watermarks;
 use outputs::open_sinks;
 use pipeline::Pipeline;
@@ -519,6 +521,9 @@ impl Runner {
             let outputs = self.control.outputs.clone();
             let expired = announcer::await_expired_rows(Arc::clone(&plan), home.clone(), outputs);
             task.spawn_on(expired, &context.runtime);
+            let (hazards, outputs) = (Hazards::of(&self.job), self.control.outputs.clone());
+            let types = announcer::await_source_types(hazards, home.clone(), outputs);
+            task.spawn_on(types, &context.runtime);
             let watch = watch_tables(name, plan, home, self.control.warnings.clone());
             task.spawn_on(watch, &context.runtime);
         }

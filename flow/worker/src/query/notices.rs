@@ -301,6 +301,8 @@ impl Chain {
                 has_set_aside,
                 lacks_expired_rows,
                 is_outdated,
+                keeps_rounding_errors,
+                compares_as_text,
                 suspected_losses,
             } = caveats;
             notices.extend(incomplete.map(|it| {
@@ -322,6 +324,24 @@ impl Chain {
                 notices.push(format!(
                     "{job} is outdated, so table `{table}` may differ from its query{}",
                     shown(obstacle)
+                ));
+            }
+            let faults = [
+                (
+                    keeps_rounding_errors,
+                    "a corrected value can stay in a sum or an average",
+                ),
+                (
+                    compares_as_text,
+                    "types such as char(n), citext and enums are taken for text",
+                ),
+            ];
+            let faults = Vec::from_iter(faults.iter().filter(|it| it.0).map(|it| it.1));
+            if !faults.is_empty() {
+                notices.push(format!(
+                    "table `{table}` may differ from its query, because {job} has the rules of release 0.5.0, by which {}; \
+                    drop that job's table and create it again",
+                    faults.join(", and ")
                 ));
             }
             notices.extend(suspected_losses.iter().map(|it| {

@@ -413,6 +413,71 @@ fn a_view_of_release_0_5_0_and_its_savepoint_keep_their_types() {
     assert_eq!(run("fresh", "fresh"), "1.5,2,false\n");
 }
 
+#[test]
+fn readers_are_told_of_a_wrong_view_of_0_5_0_until_it_is_created_again() {
+    const NOTICE: &str = "job 'job' has the rules of release 0.5.0";
+    const SALES: &str = "sales /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */";
+    let (mut broker, workspace) = (Broker::start(), Workspace::new(""));
+    tar(&workspace, "4_view", "-xzf", &[]);
+    broker.copy_directory(workspace.path("broker").to_str().unwrap(), "data");
+    let flow = |command: &str| workspace.flow(&format!("{command} -b {}", broker.address));
+    let run = |statement: &str, flags: &str| {
+        workspace.write("job.sql", statement);
+        flow(&format!("run job.sql --name {flags}")).succeeds();
+    };
+    // Returns the result, and whether it has the notice.
+    let ask = |statement: &str| {
+        workspace.write("ask.sql", statement);
+        let mut shell = flow("sql -f ask.sql -o csv");
+        assert_eq!(shell.exit_code(), Some(0));
+        (shell.stdout(), shell.stderr().contains(NOTICE))
+    };
+
+    // The stored view has an average of doubles too, but nothing is retracted from that.
+    let means = format!(
+        "CREATE TABLE means AS SELECT k, avg(v) AS mean, rank() OVER (ORDER BY sum(v)) AS place
+        FROM {SALES} GROUP BY k"
+    );
+    run(&means, "job");
+    assert!(!ask("SELECT * FROM means").1);
+
+    // The job keeps its rules through an edit and a reset.
+    let totals = format!(
+        "CREATE TABLE totals AS SELECT sum(lowest) AS total
+        FROM (SELECT k, min(CAST(v AS DOUBLE)) AS lowest FROM {SALES} GROUP BY k) AS prices"
+    );
+    run(&totals, "job --reset");
+    for price in [1_000_000_000_000_000_000_i64, 1] {
+        let sale = json!({"k": "c", "v": price}).to_string();
+        broker.send(batches("sales", 0, [record(&sale)]));
+        run(&totals, "job");
+    }
+    let question = "SELECT total = 4 AS is_right FROM totals";
+    assert_eq!(ask(question), ("is_right\nfalse\n".to_owned(), true));
+    run(
+        "CREATE TABLE above AS SELECT max(total) AS total
+        FROM totals /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */",
+        "above",
+    );
+    assert!(ask("SELECT * FROM above").1);
+
+    ask("CREATE TABLE codes (c CHAR(6)); INSERT INTO codes VALUES ('paid')");
+    let paid = "CREATE TABLE paid AS SELECT count(*) AS n
+        FROM codes /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */ WHERE c = 'paid'";
+    run(paid, "job --reset");
+    assert!(ask("SELECT * FROM paid").1);
+
+    // DROP deletes only a job that is deployed.
+    for job in ["above", "job"] {
+        flow(&format!("delete {job}")).succeeds();
+    }
+    ask("DROP TABLE above; DROP TABLE totals; DROP TABLE paid");
+    run(&totals, "job");
+    assert_eq!(ask(question), ("is_right\ntrue\n".to_owned(), false));
+    run(paid, "paid");
+    assert_eq!(ask("SELECT * FROM paid"), ("n\n1\n".to_owned(), false));
+}
+
 /// `options` are those that the stored job has on its source tables.
 fn assert_continues(format: u32, options: &str) {
     if let Some(released) = std::env::var_os("FLOW_RELEASED_BIN") {

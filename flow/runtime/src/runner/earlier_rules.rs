@@ -1,0 +1,436 @@
+//! Finds where a job with PostgreSQL's semantics can differ from its query because it keeps the plan
+//! of release 0.5.0 or earlier.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use flow_expr::{Expr, ExprKind};
+use flow_model::{DataType, SourceType, Value};
+use flow_plan::{Aggregate, Frame, Keyed, Node, Operator, Plan, Reducer, SortKey, Table};
+use flow_sql::{Catalog, TYPED_SCHEMA};
+use flow_state::Result;
+use flow_state::cluster::Cluster;
+
+use crate::catalog::records::Records;
+use crate::catalog::sample::Sample;
+use crate::catalog::topic::TopicDefinition;
+use crate::catalog::{PinnedCatalog, stored};
+use crate::job::Job;
+
+/// Only the newest row tells the types.
+const SAMPLE_RECORDS: usize = 100;
+
+const EQUALITIES: &[&str] = &["=", "<>", "IN", "IS DISTINCT FROM", "NULLIF"];
+const ORDERINGS: &[&str] = &["<", "<=", ">", ">=", "GREATEST", "LEAST"];
+/// The functions that return one of their arguments.
+const CHOICES: &[&str] = &["CASE", "COALESCE", "IF", "IFNULL", "NULLIF", "ITEM"];
+/// The functions that give the same for a `char(n)` as for its padded text.
+const FIT_FOR_PADDING: &[&str] = &["LIKE", "SIMILAR", "TRIM", "RTRIM", "BTRIM"];
+/// How the names of the functions start that ignore the case of a `citext`.
+const SEARCHES: &[&str] = &["LIKE", "SIMILAR", "REGEXP", "REPLACE", "SPLIT", "POSITION"];
+
+/// The topic and the name of an input's column.
+type Column = (String, String);
+
+/// What is known about the values of an expression.
+#[derive(Clone, Default)]
+struct Origin {
+    /// The columns of inputs whose text it can have.
+    texts: Vec<Column>,
+    /// Whether it was cast from an integer of at most 32 bits, whose sums a double holds exactly.
+    is_small_integer: bool,
+}
+
+/// What a plan does with a column of text.
+enum Use {
+    Grouped,
+    Ordered,
+    /// It is compared with a constant of this many characters.
+    WithConstant(usize),
+    /// It is compared with another value, which may be that of an input's column.
+    WithValue(Option<Column>),
+    /// It is an argument of this function.
+    Passed(String),
+}
+
+impl Use {
+    /// Whether the result for the text can differ from that for this type.
+    fn differs(&self, own: &SourceType, types: &BTreeMap<Column, SourceType>) -> bool {
+        use SourceType as S;
+        let is_padded = matches!(own, S::Padded(_));
+        match self {
+            _ if matches!(own, S::Uuid | S::Varchar | S::Json | S::Numeric(_)) => false,
+            Self::Grouped => !own.has_one_spelling(),
+            Self::Ordered => !is_padded && *own != S::Time,
+            Self::WithConstant(length) => {
+                !matches!(own, S::Enum(_) | S::Label)
+                    && !matches!(own, S::Padded(Some(width)) if *width as usize == *length)
+            }
+            Self::WithValue(other) => {
+                let other = other.as_ref().and_then(|it| types.get(it));
+                !own.has_one_spelling() || (is_padded && other != Some(own))
+            }
+            Self::Passed(name) if is_padded => !FIT_FOR_PADDING.contains(&name.as_str()),
+            Self::Passed(name) => {
+                *own == S::Caseless && SEARCHES.iter().any(|it| name.starts_with(it))
+            }
+        }
+    }
+}
+
+/// What the statements of a job do that the earlier rules can get wrong.
+#[derive(Default)]
+pub(super) struct Hazards {
+    /// Whether a double is subtracted from a running sum.
+    pub(super) retracts_doubles: bool,
+    uses: Vec<(Column, Use)>,
+    /// The topics that it reads as captured tables.
+    captured: BTreeSet<String>,
+}
+
+/// Returns whether each node belongs to a statement that reads no declared table.
+fn undeclared_nodes(job: &Job) -> Vec<bool> {
+    let plan = &job.plan;
+    let is_undeclared = |table: &Table| {
+        let mut questions = job.definitions().keys();
+        questions.any(|question| {
+            let read = question.strip_prefix("read ");
+            read.and_then(|it| it.split_once('/'))
+                .and_then(|(_, name)| table.name.strip_suffix(name))
+                .is_some_and(|schema| schema.is_empty() || schema.ends_with('.'))
+        })
+    };
+    let mut reads_declared: Vec<bool> = Vec::new();
+    for node in &plan.nodes {
+        let is_declared = match &node.operator {
+            Operator::Source(source, _) => !is_undeclared(&plan.sources[*source].table),
+            Operator::Lookup(lookup) => !is_undeclared(&lookup.table),
+            _ => false,
+        };
+        reads_declared.push(is_declared || node.inputs.iter().any(|it| reads_declared[*it]));
+    }
+    plan.reachable(|at| !reads_declared[at] && matches!(plan.nodes[at].operator, Operator::Sink(_)))
+}
+
+fn origin_at(input: &[Origin], column: usize) -> Origin {
+    input.get(column).cloned().unwrap_or_default()
+}
+
+impl Hazards {
+    /// Finds none in a job of a later release, or in statements with Flink's semantics.
+    pub(super) fn of(job: &Job) -> Self {
+        let (mut hazards, definitions) = (Self::default(), job.definitions());
+        if definitions.is_empty() || PinnedCatalog::new(definitions.clone()).has_exact_rules() {
+            return hazards;
+        }
+        let prefix = format!("read {TYPED_SCHEMA}/");
+        for question in definitions.keys() {
+            let topic = question.strip_prefix(&prefix);
+            hazards.captured.extend(topic.map(str::to_owned));
+        }
+        let mut origins = Vec::new();
+        for (node, is_undeclared) in job.plan.nodes.iter().zip(undeclared_nodes(job)) {
+            let mut own = match is_undeclared {
+                true => hazards.visit(&job.plan, node, &origins),
+                false => Vec::new(),
+            };
+            own.resize(node.columns.len(), Origin::default());
+            for (origin, column) in own.iter_mut().zip(&node.columns) {
+                if !matches!(column.data_type, DataType::String | DataType::Array(_)) {
+                    origin.texts.clear();
+                }
+            }
+            origins.push(own);
+        }
+        hazards
+    }
+
+    /// Notes what a node does, and returns the origins of its first columns.
+    fn visit(&mut self, plan: &Plan, node: &Node, origins: &[Vec<Origin>]) -> Vec<Origin> {
+        let mut input = Vec::new();
+        for at in &node.inputs {
+            input.extend_from_slice(&origins[*at]);
+        }
+        match &node.operator {
+            Operator::Source(source, _) => {
+                let table = &plan.sources[*source].table;
+                let topic = table.options.get("topic").unwrap_or_default().trim();
+                input.extend(table.columns.iter().map(|column| Origin {
+                    texts: vec![(topic.to_owned(), column.name.clone())],
+                    is_small_integer: false,
+                }));
+            }
+            Operator::Project(exprs) => {
+                return exprs.iter().map(|it| self.evaluate(it, &input)).collect();
+            }
+            Operator::Filter(expr) | Operator::Unnest(expr, _) => {
+                let origin = self.evaluate(expr, &input);
+                input.push(origin);
+            }
+            Operator::Union => {
+                for at in node.columns.len()..input.len() {
+                    let other = std::mem::take(&mut input[at]);
+                    let first = &mut input[at % node.columns.len()];
+                    first.is_small_integer &= other.is_small_integer;
+                    first.add_texts(&other);
+                }
+            }
+            Operator::Keyed { keys, logic, .. } => {
+                let updates = plan.nodes[node.inputs[0]].updates;
+                return self.visit_keyed(keys, logic, updates, input);
+            }
+            Operator::Start
+            | Operator::Windows(..)
+            | Operator::Lookup(_)
+            | Operator::Sink(_)
+            | Operator::Service(_) => {}
+        }
+        input
+    }
+
+    fn visit_keyed(
+        &mut self,
+        keys: &[Vec<usize>],
+        logic: &Keyed,
+        updates: bool,
+        input: Vec<Origin>,
+    ) -> Vec<Origin> {
+        let mut key = Vec::from_iter(keys[0].iter().map(|at| origin_at(&input, *at)));
+        let (calls, order, retracts): (&[Aggregate], &[SortKey], bool) = match logic {
+            // Their keys are those of the tables.
+            Keyed::Normalize | Keyed::Materialize | Keyed::OldRows(_) => return input,
+            Keyed::Join(join) | Keyed::IntervalJoin(join, ..) | Keyed::TemporalJoin(join, _) => {
+                for (left, at) in key.iter().zip(&keys[1]) {
+                    let right = origin_at(&input, join.widths[0] + at);
+                    self.note(left, &|| Use::WithValue(right.texts.first().cloned()));
+                    self.note(&right, &|| Use::WithValue(left.texts.first().cloned()));
+                }
+                if let Some(condition) = &join.condition {
+                    self.evaluate(condition, &input);
+                }
+                return input;
+            }
+            Keyed::Aggregate(calls, _) | Keyed::EarlyAggregate(calls, ..) => (calls, &[], updates),
+            Keyed::MergedWindows(merged) => (&merged.calls, &[], false),
+            Keyed::Over(_, frame, calls) => {
+                let slides = matches!(frame, Frame::Rows(Some(_)) | Frame::Range(Some(_)));
+                (calls, &[], slides)
+            }
+            // After a change, it goes on from the sum before that row.
+            Keyed::SortedOver(over) => {
+                let slides = matches!(over.frame, Frame::Rows(Some(_)));
+                (std::slice::from_ref(&over.call), &over.order, slides)
+            }
+            Keyed::Rank(rank) => (&[], &rank.order, false),
+            Keyed::Sort(_, order) => (&[], order, false),
+            Keyed::Sessions(..) | Keyed::Pattern(_) => (&[], &[], false),
+        };
+        for origin in &key {
+            self.note(origin, &|| Use::Grouped);
+        }
+        for item in order {
+            self.note(&origin_at(&input, item.column), &|| Use::Ordered);
+        }
+        for call in calls {
+            self.accumulate(call, retracts, &input);
+        }
+        match logic {
+            Keyed::Aggregate(..) | Keyed::EarlyAggregate(..) => key,
+            Keyed::MergedWindows(merged) => {
+                key.reverse();
+                let next = |bound: &Option<usize>| key.pop_if(|_| bound.is_none());
+                let columns = merged.bounds.iter().map(next);
+                columns.map(Option::unwrap_or_default).collect()
+            }
+            Keyed::Pattern(_) => Vec::new(),
+            _ => input,
+        }
+    }
+
+    fn accumulate(&mut self, call: &Aggregate, retracts: bool, input: &[Origin]) {
+        use Reducer as R;
+        let Some(argument) = call.arguments.first().map(|at| origin_at(input, *at)) else {
+            return;
+        };
+        if call.distinct {
+            self.note(&argument, &|| Use::Grouped);
+        }
+        if matches!(call.reducer, R::Min | R::Max) {
+            self.note(&argument, &|| Use::Ordered);
+        }
+        let rounds = match call.reducer {
+            R::Sum | R::Avg => !argument.is_small_integer,
+            other => matches!(other, R::VarPop | R::VarSamp | R::StddevPop | R::StddevSamp),
+        };
+        self.retracts_doubles |= retracts && rounds && call.data_type.is_approximate();
+    }
+
+    /// Notes what an expression does, and returns the origin of its result.
+    fn evaluate(&mut self, expr: &Expr, input: &[Origin]) -> Origin {
+        let (name, arguments) = match &expr.kind {
+            ExprKind::Column(at) => return origin_at(input, *at),
+            ExprKind::Literal(_) | ExprKind::Field(..) => ("", expr.children()),
+            ExprKind::Call(function, _) => (function.name(), expr.children()),
+        };
+        let origins = Vec::from_iter(arguments.iter().map(|it| self.evaluate(it, input)));
+        let is_small = |it: &Expr| it.data_type.is_integer() && it.data_type != DataType::BigInt;
+        let mut result = Origin {
+            texts: Vec::new(),
+            is_small_integer: name == "CAST"
+                && expr.data_type == DataType::Double
+                && arguments.iter().all(is_small),
+        };
+        let (orders, chooses) = (ORDERINGS.contains(&name), CHOICES.contains(&name));
+        for (at, origin) in origins.iter().enumerate() {
+            if origin.texts.is_empty() {
+                continue;
+            }
+            if orders {
+                self.note(origin, &|| Use::Ordered);
+            }
+            if chooses {
+                result.add_texts(origin);
+            }
+            if orders || EQUALITIES.contains(&name) {
+                for other in (0..origins.len()).filter(|it| *it != at) {
+                    self.note(origin, &|| match arguments[other].as_literal() {
+                        Some(Value::String(it)) => Use::WithConstant(it.as_str().chars().count()),
+                        _ => Use::WithValue(origins[other].texts.first().cloned()),
+                    });
+                }
+            } else if !chooses && !name.starts_with("IS ") {
+                self.note(origin, &|| Use::Passed(name.to_owned()));
+            }
+        }
+        result
+    }
+
+    fn note(&mut self, origin: &Origin, how: &dyn Fn() -> Use) {
+        for column in &origin.texts {
+            self.uses.push((column.clone(), how()));
+        }
+    }
+
+    /// Whether the results can depend on the source types of its inputs.
+    pub(super) fn uses_text(&self) -> bool {
+        !self.uses.is_empty()
+    }
+
+    /// Whether one of those types has other rules than text for what the job does with it. The job
+    /// has not stored them. If it `samples`, a captured table needs no stored definition.
+    pub(super) async fn mistakes_types(&self, home: &Cluster, samples: bool) -> Result<bool> {
+        let mut types = BTreeMap::new();
+        for topic in BTreeSet::from_iter(self.uses.iter().map(|it| it.0.0.clone())) {
+            let texts = match stored::source_types(&home.client, &topic).await? {
+                Some(texts) => texts,
+                None if samples && self.captured.contains(&topic) => sample(home, &topic).await?,
+                None => continue,
+            };
+            for (name, text) in texts {
+                if let Some(source) = SourceType::parse(&text) {
+                    types.insert((topic.clone(), name), source);
+                }
+            }
+        }
+        Ok(self.mistakes(&types))
+    }
+
+    fn mistakes(&self, types: &BTreeMap<Column, SourceType>) -> bool {
+        let mut uses = self.uses.iter();
+        uses.any(|(column, how)| types.get(column).is_some_and(|it| how.differs(it, types)))
+    }
+}
+
+impl Origin {
+    fn add_texts(&mut self, other: &Self) {
+        for column in &other.texts {
+            if !self.texts.contains(column) {
+                self.texts.push(column.clone());
+            }
+        }
+    }
+}
+
+/// Returns the source types that the records of a captured table name.
+async fn sample(home: &Cluster, topic: &str) -> Result<BTreeMap<String, String>> {
+    let (records, sample) = (Records::new(Arc::clone(&home.client), 0), Mutex::default());
+    Sample::update(&sample, &records, topic, SAMPLE_RECORDS).await?;
+    let infer = || TopicDefinition::infer(topic, &sample, &home.config, None);
+    Ok(tokio::task::block_in_place(infer)?.source_types)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::script::Script;
+
+    const TABLE: &str = "(id INT PRIMARY KEY NOT ENFORCED, n INT, x DOUBLE, s STRING) WITH (
+        'connector' = 'kafka', 'topic' = 't', 'format' = 'debezium-json',
+        'scan.startup.mode' = 'earliest-offset')";
+
+    fn hazards(text: String, rules: &str) -> Hazards {
+        let mut script = Script::new("v.sql", text);
+        script.bundle.tables.extend([
+            ("read typed/t".to_owned(), format!("CREATE TABLE t {TABLE}")),
+            ("rules".to_owned(), rules.to_owned()),
+        ]);
+        Hazards::of(&script.plan_again("v").unwrap())
+    }
+
+    fn view(query: &str) -> String {
+        format!("CREATE TABLE v AS {}", query.replace(" t", " typed.t"))
+    }
+
+    #[test]
+    fn only_an_earlier_view_that_retracts_doubles_keeps_rounding_errors() {
+        for (query, rules, expected) in [
+            ("SELECT s, sum(x) AS a FROM t GROUP BY s", "", true),
+            ("SELECT avg(CAST(n AS BIGINT)) AS a FROM t", "", true),
+            ("SELECT s, sum(x) AS a FROM t GROUP BY s", "exact", false),
+            ("SELECT avg(n) AS a, sum(n) AS b FROM t", "", false),
+            ("SELECT max(x) AS a FROM t", "", false),
+        ] {
+            let found = hazards(view(query), rules);
+            assert_eq!(found.retracts_doubles, expected, "{query} {rules}");
+        }
+        let declared = format!(
+            "CREATE TABLE d {TABLE};
+            CREATE TABLE u (x DOUBLE) WITH ('connector' = 'blackhole');
+            INSERT INTO u SELECT sum(x) FROM d;
+            {}",
+            view("SELECT id, x FROM t")
+        );
+        assert!(!hazards(declared, "").retracts_doubles);
+    }
+
+    #[test]
+    fn only_a_use_that_depends_on_the_source_type_is_a_mistake() {
+        const ENUM: &str = "enum('low','high')";
+        let grouped = "SELECT s, count(*) AS a FROM t GROUP BY s";
+        let filtered = "SELECT id FROM t WHERE s = 'low'";
+        let joined = "SELECT a.id FROM t a JOIN t b ON a.s = b.s";
+        for (query, source, expected) in [
+            ("SELECT id, s FROM t WHERE s IS NOT NULL", "citext", false),
+            ("SELECT id FROM t WHERE lower(s) = 'a'", "citext", false),
+            ("SELECT id FROM t WHERE s LIKE 'a%'", "citext", true),
+            ("SELECT id FROM t WHERE rtrim(s) = 'a'", "char(9)", false),
+            ("SELECT id, char_length(s) AS a FROM t", "char(9)", true),
+            ("SELECT max(coalesce(s, 'low')) AS a FROM t", ENUM, true),
+            ("SELECT id FROM t ORDER BY s LIMIT 2", "interval", true),
+            (grouped, "citext", true),
+            (grouped, "char(9)", false),
+            (grouped, ENUM, false),
+            (filtered, "char(9)", true),
+            (filtered, "char(3)", false),
+            (filtered, ENUM, false),
+            (filtered, "varchar", false),
+            (joined, "citext", true),
+            (joined, "char(9)", false),
+        ] {
+            let column = ("t".to_owned(), "s".to_owned());
+            let types = BTreeMap::from([(column, SourceType::parse(source).unwrap())]);
+            let found = hazards(view(query), "");
+            assert_eq!(found.mistakes(&types), expected, "{query} {source}");
+        }
+    }
+}
