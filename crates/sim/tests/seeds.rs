@@ -620,6 +620,15 @@ fn heir_serves_no_records_that_an_unclean_election_has_discarded() {
         .reach(&[783_000_330], &events);
 }
 
+/// A truncation made a producer snapshot obsolete. The log then rolled at the same offset, and the
+/// pending removal deleted the new segment's snapshot.
+#[test]
+fn late_removal_spares_a_snapshot_whose_name_is_in_use_again() {
+    production(4)
+        .saving_messages()
+        .reach(&[784_002_102], &["truncates"]);
+}
+
 #[test]
 fn nodes_erase_their_journals_under_faults() {
     runs(Lag, 3, 2).sample([5_000_000, 5_000_001]);

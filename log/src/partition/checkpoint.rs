@@ -97,7 +97,8 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// Call after `state` is committed to the manifest. Returns the files that a background thread
-    /// can now remove. Some may not exist.
+    /// can now remove. Some may not exist. That thread may be late, so files whose names the log
+    /// can use again are removed here.
     pub fn checkpointed(&mut self, state: &LogState) -> Vec<PathBuf> {
         self.checkpoint_dir_sync = DirSync::Synced;
         self.note_named_segment(state);
@@ -110,6 +111,10 @@ impl<D: Disk> PartitionLog<D> {
             }
         }
 
+        // No truncation takes the log end below this offset, and new files are named for the end.
+        let uncompacted = self.segments.iter().find(|it| it.compacted.is_none());
+        let lowest_end = uncompacted.map_or(self.next_offset, |segment| segment.base);
+
         let mut paths = Vec::new();
         for &obsolete in &state.doomed {
             let Some(at) = self.obsolete.iter().position(|&other| other == obsolete) else {
@@ -117,6 +122,19 @@ impl<D: Disk> PartitionLog<D> {
             };
             self.obsolete.swap_remove(at);
             self.mark_dir_dirty();
+
+            let name = match obsolete {
+                ObsoleteFile::Segment(id) => id,
+                ObsoleteFile::Snapshot(at) => SegmentId::plain(at),
+            };
+            // Compaction must not choose this folder again.
+            self.last_folder = self.last_folder.max(name.folder);
+            if name.folder == 0 && name.base >= lowest_end {
+                // A file that stays is harmless, because the next use of its name overwrites it.
+                let _stays = self.remove_now(obsolete);
+                continue;
+            }
+
             match obsolete {
                 ObsoleteFile::Segment(id) => {
                     for kind in FileKind::OF_SEGMENT {

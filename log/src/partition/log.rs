@@ -49,7 +49,7 @@ pub struct PartitionLog<D: Disk> {
     /// How far the log was compacted, and when.
     pub(super) passes: Vec<Pass>,
     pub(super) removals: Removals,
-    /// The folder that this process made last for compacted segments.
+    /// The highest folder of compacted segments that this process has made or deleted from.
     pub(super) last_folder: u32,
     /// Snapshots that were written since the last checkpoint.
     pub(super) unsynced_snapshots: Vec<Offset>,

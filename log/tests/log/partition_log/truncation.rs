@@ -4,7 +4,7 @@ use bytes::Bytes;
 use thalweg_log::disk::Disk;
 use thalweg_model::{LeaderEpoch, Term, Timestamp};
 
-use super::fixture::{Fixture, batch, idempotent, index, offset, small_segments, stamp};
+use super::fixture::{self, Fixture, batch, idempotent, index, offset, small_segments, stamp};
 
 /// Twenty entries of three records in terms 1 to 4, and a producer for each term.
 fn four_terms<D: Disk>(log: &mut Fixture<D>) {
@@ -62,6 +62,25 @@ on_both_disks! {
             truncated.restart();
             assert_eq!(observable_state(&mut truncated), observable_state(&mut reference), "{kept} kept and restarted");
         }
+    }
+
+    fn late_removal_spares_a_snapshot_whose_name_is_in_use_again(disk, home) {
+        let name = "00000000000000000006.snapshot".to_owned();
+        let mut log = Fixture::new(disk, home, small_segments());
+        log.append_in(1, vec![idempotent(3, stamp(1, 0, 0), false)]);
+        log.append_in(1, vec![idempotent(3, stamp(1, 0, 3), false)]);
+        log.log.force_roll(fixture::at(10_000)).unwrap();
+        log.log.truncate_to(index(1)).unwrap();
+        assert!(log.names().contains(&name), "it waits for a checkpoint");
+
+        let checkpoint = log.log.checkpoint().unwrap();
+        let late = log.log.checkpointed(&fixture::sync(disk, &checkpoint));
+        log.append_in(2, vec![idempotent(3, stamp(2, 0, 0), false)]);
+        log.log.force_roll(fixture::at(10_000)).unwrap();
+        for path in late {
+            disk.remove_file(&path).ok();
+        }
+        assert!(log.names().contains(&name), "the new segment needs it");
     }
 
     fn log_can_be_truncated_to_empty(disk, home) {
