@@ -629,6 +629,16 @@ fn late_removal_spares_a_snapshot_whose_name_is_in_use_again() {
         .reach(&[784_002_102], &["truncates"]);
 }
 
+/// A node with a new disk took the response to a late join request of its previous process for its
+/// own, so the metadata named the lost directory for good.
+#[test]
+fn node_ignores_responses_to_its_previous_process() {
+    let events = ["restarts itself", "loses its disk", "Joined("];
+    production(2)
+        .saving_messages()
+        .reach(&[784_003_940], &events);
+}
+
 #[test]
 fn nodes_erase_their_journals_under_faults() {
     runs(Lag, 3, 2).sample([5_000_000, 5_000_001]);

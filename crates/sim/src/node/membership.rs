@@ -180,9 +180,13 @@ impl Member {
             search.record(&id.to_string(), ProbeResult::Itself);
         }
 
+        // A response goes to the connection of its request, which a restart closes. Each process
+        // therefore has its own numbers, and ignores the responses to an earlier one.
+        let base = u128::from_be_bytes(*incarnation.as_bytes());
+        let base = u64::try_from(base >> 96).expect("it has 32 bits");
         let discovery = DiscoveryState {
             search,
-            round: 0,
+            round: base,
             deadline: Tick(0),
             responded: BTreeSet::new(),
         };
@@ -193,7 +197,7 @@ impl Member {
             stage: Stage::Discovering(Box::new(discovery)),
             controller: id,
             pending: BTreeMap::new(),
-            last_request_id: 0,
+            last_request_id: base,
             reassignment_lease: None,
             obsolete: Obsolete::default(),
             preferred: Preferred::default(),
