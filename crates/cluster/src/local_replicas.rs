@@ -344,25 +344,37 @@ fn spec_of(
     }
 }
 
-/// Removes the replicas of topics that were deleted while this node was down. Returns the remaining
-/// replicas of unknown topics, which are kept: only a deletion record removes data.
+/// Removes the replicas of topics that were deleted while this node was down, and replaced replicas
+/// whose removal a crash has undone. Returns the remaining replicas of unknown topics, which are
+/// kept: only a deletion record removes data.
 pub fn drop_removed<D: Disk>(
     shard: &mut Shard<D>,
     image: &MetadataImage,
     removed: &BTreeSet<Uuid>,
 ) -> Vec<TopicPartition> {
     let mut gone = Vec::new();
+    let mut replaced = Vec::new();
     let mut unknown = Vec::new();
     for (group, spec) in shard.partitions() {
         let partition = spec.topic_partition();
-        if partition == METADATA_PARTITION || image.topic_by_id(spec.topic).is_some() {
+        if partition == METADATA_PARTITION {
             continue;
         }
-        if removed.contains(&spec.topic) || defect::is_on(Defect::UnknownReplicaRemoved) {
+        if image.topic_by_id(spec.topic).is_some() {
+            let newest = shard.local_replica(partition);
+            if newest.is_some_and(|(newest, _)| newest != group) {
+                replaced.push(group);
+            }
+        } else if removed.contains(&spec.topic) || defect::is_on(Defect::UnknownReplicaRemoved) {
             gone.push(group);
         } else {
             unknown.push(partition);
         }
+    }
+    for group in replaced {
+        // The node has forgotten whether the first removal was to keep the files.
+        shard.preserve_sealed(group);
+        shard.remove(group);
     }
     for group in gone {
         shard.remove(group);
@@ -382,8 +394,10 @@ mod tests {
     use thalweg_log::disk::SimDisk;
     use thalweg_log::journal::JournalOptions;
     use thalweg_log::limits::MANIFEST_BYTES_MIN;
+    use thalweg_metadata::MetadataRecord;
+    use thalweg_metadata::record::TopicCreated;
     use thalweg_model::{LeaderEpoch, Tick, Timestamp};
-    use thalweg_replica::ShardConfig;
+    use thalweg_replica::{Effect, ShardConfig};
 
     use super::*;
 
@@ -395,6 +409,10 @@ mod tests {
     };
 
     fn shard() -> Shard<SimDisk> {
+        open(SimDisk::new(1))
+    }
+
+    fn open(disk: SimDisk) -> Shard<SimDisk> {
         let config = ShardConfig {
             dir: "/data".into(),
             directory: DIRECTORY,
@@ -402,7 +420,25 @@ mod tests {
             journal: JournalOptions::default(),
             manifest_bytes_min: MANIFEST_BYTES_MIN,
         };
-        Shard::open(SimDisk::new(1), config, NOW).unwrap()
+        Shard::open(disk, config, NOW).unwrap()
+    }
+
+    /// Makes the journal durable, but completes no checkpoint.
+    fn write_journal(shard: &mut Shard<SimDisk>) {
+        loop {
+            shard.flush(NOW);
+            let effects = shard.take_effects();
+            if effects.is_empty() {
+                return;
+            }
+            for effect in effects {
+                if let Effect::WriteBlock(write) = effect {
+                    shard.block_written(write.perform());
+                } else if let Effect::Grow(job) = effect {
+                    shard.journal_grown(job.perform());
+                }
+            }
+        }
     }
 
     fn settings() -> LogSettings {
@@ -475,6 +511,37 @@ mod tests {
         let held = reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW);
         assert_eq!(held.places[0].local_group(), None);
         assert_eq!(held.obsolete, [here.places[0].local_group().unwrap()]);
+    }
+
+    /// The journal makes a creation durable, but a removal needs a checkpoint.
+    #[test]
+    fn a_replaced_replica_that_a_crash_brings_back_is_removed_again() {
+        let (disk, topic) = (SimDisk::new(1), topic("t", &[1]));
+        let create = |shard: &mut Shard<SimDisk>| {
+            let held = reconcile_topic(shard, LOCAL_NODE, &topic, &settings(), NOW);
+            write_journal(shard);
+            held.places[0].local_group().unwrap()
+        };
+        let groups =
+            |shard: &Shard<SimDisk>| Vec::from_iter(shard.partitions().map(|(group, _)| group));
+
+        let mut shard = open(disk.clone());
+        let old = create(&mut shard);
+        shard.remove(old);
+        let new = create(&mut shard);
+        drop(shard);
+        disk.crash(1);
+        let mut shard = open(disk);
+        assert_eq!(groups(&shard), [old, new]);
+
+        let created = MetadataRecord::TopicCreated(TopicCreated {
+            name: "t".into(),
+            id: topic.id,
+        });
+        let (image, _) = MetadataImage::default().apply(&[created]).unwrap();
+        assert!(drop_removed(&mut shard, &image, &BTreeSet::new()).is_empty());
+        assert_eq!(groups(&shard), [new]);
+        assert!(shard.has_pending_removals());
     }
 
     #[test]
