@@ -134,11 +134,23 @@ impl<D: Disk> Shard<D> {
     fn advance_log_start(&mut self, group: GroupId, start: Offset) -> Result<Marks, ReadError> {
         let replica = self.replicas.get_mut(&group).expect("the caller found it");
         replica.log.delete_records_before(start)?;
-        replica.remove_below_start()?;
+        // The records are deleted even if their segments have to wait for retention: removing them
+        // may need space for a producer snapshot.
+        let removed = replica.remove_below_start();
         let marks = replica.marks();
+        if let Err(error) = removed {
+            self.note_failed_deletion(group, &ReadError::Io(error));
+        }
+
         let woken = self.waiters.on_change(group);
         self.effects.extend(woken.into_iter().map(Effect::Wake));
         Ok(marks)
+    }
+
+    fn note_failed_deletion(&mut self, group: GroupId, error: &ReadError) {
+        let dir = &self.replicas[&group].dir;
+        let notice = format!("deleting old records of {dir} failed and will be retried: {error}");
+        self.effects.push(Effect::Notice(notice));
     }
 
     /// Applies the log start changes that are now committed.
@@ -151,10 +163,7 @@ impl<D: Disk> Shard<D> {
 
         let applied = replica.apply_tier_changes(&tier);
         if let Err(error) = applied.and_then(|()| self.advance_log_start(group, start)) {
-            let dir = &self.replicas[&group].dir;
-            let notice =
-                format!("deleting old records of {dir} failed and will be retried: {error}");
-            self.effects.push(Effect::Notice(notice));
+            self.note_failed_deletion(group, &error);
         }
 
         let replica = self.replicas.get_mut(&group).expect("it was just there");

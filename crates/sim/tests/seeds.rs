@@ -639,6 +639,16 @@ fn node_ignores_responses_to_its_previous_process() {
         .reach(&[784_003_940], &events);
 }
 
+/// An only replica advanced its log start, had no space for the producer snapshot that the removal
+/// of a segment needs, and reported the deletion as failed.
+#[test]
+fn only_replica_deletes_records_without_space_for_a_producer_snapshot() {
+    let events = ["deleting old records of", "is_replicated: false"];
+    production(2)
+        .saving_messages()
+        .reach(&[785_000_616], &events);
+}
+
 #[test]
 fn nodes_erase_their_journals_under_faults() {
     runs(Lag, 3, 2).sample([5_000_000, 5_000_001]);
