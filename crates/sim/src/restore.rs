@@ -61,12 +61,7 @@ impl World {
 
     fn back_up(&mut self, id: BrokerId, all: &[BrokerId]) {
         let now = self.schedule.now();
-        let partitions = self
-            .catalog
-            .partitions()
-            .into_iter()
-            .chain([METADATA_PARTITION]);
-        self.node(id).note_trusted_in_backup(partitions);
+        self.node(id).note_trusted_in_backup();
         if self.random.percent(50) {
             self.crash_and_restart(id, Crash::Kill);
         }
@@ -180,13 +175,12 @@ impl World {
         // A backup can hold the proof of an earlier restore of another node.
         let is_restored = |node: &&SimNode| node.id == restore.node || node.has_proof();
         let others = self.nodes.iter().filter(|node| node.id != id);
-        let restored = Vec::from_iter(others.filter(is_restored));
-        let is_bypassed = shard
+        let is_bypassed = others.filter(is_restored).any(|it| it.has_bypassed(id));
+        let has_diverged = shard
             .diverged()
             .filter_map(|group| shard.partition_of(group))
-            .filter(|partition| !self.catalog.lost.contains(partition))
-            .any(|partition| restored.iter().any(|it| it.has_bypassed(id, partition)));
-        if !is_bypassed || !restore.given_up.insert(id) {
+            .any(|partition| !self.catalog.lost.contains(&partition));
+        if !is_bypassed || !has_diverged || !restore.given_up.insert(id) {
             return;
         }
 

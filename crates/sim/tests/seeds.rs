@@ -584,6 +584,15 @@ fn node_that_is_bypassed_in_a_later_start_is_given_up() {
         .reach(&[781_001_973], &events);
 }
 
+/// A node was bypassed in one topic and diverged in another, so the operator never gave it up.
+#[test]
+fn node_that_is_bypassed_in_another_partition_is_given_up() {
+    let events = ["shows a rollback", "has diverged", "is given up"];
+    production(5)
+        .saving_messages()
+        .reach(&[785_000_339], &events);
+}
+
 /// The leader of an idle partition went from three voters to two, of which one had just lost its
 /// disk.
 #[test]

@@ -173,9 +173,9 @@ pub(crate) struct SimNode {
     /// restored.
     trusted_before: BTreeMap<TopicPartition, BTreeSet<BrokerId>>,
     /// Like `trusted_before`, but with the entry of every incarnation instead of only the first.
-    all_trusted_before: Vec<(TopicPartition, BTreeSet<BrokerId>)>,
+    all_trusted_before: Vec<BTreeSet<BrokerId>>,
     /// See [`Self::note_trusted_in_backup`].
-    trusted_in_backup: BTreeMap<TopicPartition, BTreeSet<BrokerId>>,
+    trusted_in_backup: Vec<BTreeSet<BrokerId>>,
     /// The part of [`Self::bulk_bytes`] from earlier incarnations.
     bulk_bytes_before: u64,
     running: Option<Running>,
@@ -223,7 +223,7 @@ impl SimNode {
             clock_per_mille: (1000 - drift + random.below(2 * drift + 1)) * swarm.clock_speedup,
             trusted_before: BTreeMap::new(),
             all_trusted_before: Vec::new(),
-            trusted_in_backup: BTreeMap::new(),
+            trusted_in_backup: Vec::new(),
             profile: (swarm.operators > 0).then(|| NodeProfile {
                 directory: random_uuid(&mut random),
                 cluster: None,

@@ -19,24 +19,23 @@ impl SimNode {
         self.trusted_before.get(&partition).or(current)
     }
 
-    /// Remembers the current assumptions, because a backup stores the nodes that they have bypassed.
-    pub(crate) fn note_trusted_in_backup(
-        &mut self,
-        partitions: impl Iterator<Item = TopicPartition>,
-    ) {
-        let trusted = partitions.filter_map(|id| Some((id, self.trusted_after(id)?.clone())));
-        self.trusted_in_backup = trusted.collect();
+    /// The nodes that this node had reached, for each assumption since its disk was last restored.
+    fn all_trusted(&self) -> impl Iterator<Item = &BTreeSet<BrokerId>> {
+        let driver = self.running.as_ref().and_then(|it| it.recovery.as_ref());
+        let current = driver.into_iter().flat_map(|it| it.trusted.values());
+        current.map(|it| &it.0).chain(&self.all_trusted_before)
     }
 
-    /// Whether a replica has voted without `node`, since its restore or before its backup.
-    pub(crate) fn has_bypassed(&self, node: BrokerId, partition: TopicPartition) -> bool {
-        let votes = [
-            self.trusted_after(partition),
-            self.trusted_in_backup.get(&partition),
-        ];
-        let earlier = self.all_trusted_before.iter();
-        let earlier = earlier.filter(|it| it.0 == partition).map(|it| &it.1);
-        let mut votes = votes.into_iter().flatten().chain(earlier);
+    /// Remembers the current assumptions, because a backup stores the nodes that they have bypassed.
+    pub(crate) fn note_trusted_in_backup(&mut self) {
+        let trusted: Vec<_> = self.all_trusted().cloned().collect();
+        self.trusted_in_backup = trusted;
+    }
+
+    /// Whether any replica has voted without `node`, since its restore or before its backup. The
+    /// partition does not matter, because a bypassed node keeps the conflicts of all its replicas.
+    pub(crate) fn has_bypassed(&self, node: BrokerId) -> bool {
+        let mut votes = self.all_trusted().chain(&self.trusted_in_backup);
         votes.any(|it| !it.contains(&node))
     }
 
@@ -72,7 +71,7 @@ impl SimNode {
             if end.map(|end| end.last.0) > *last_term {
                 let kept = self.trusted_before.entry(partition);
                 kept.or_insert_with(|| reached.clone());
-                self.all_trusted_before.push((partition, reached.clone()));
+                self.all_trusted_before.push(reached.clone());
             }
         }
     }
