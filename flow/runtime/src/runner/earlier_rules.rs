@@ -37,7 +37,7 @@ type Column = (String, String);
 struct Origin {
     /// The columns of inputs whose text it can have.
     texts: Vec<Column>,
-    /// Whether it was cast from an integer of at most 32 bits, whose sums a double holds exactly.
+    /// Whether it is NULL or was cast from an integer of at most 32 bits, whose sums a double holds exactly.
     is_small_integer: bool,
 }
 
@@ -276,9 +276,10 @@ impl Hazards {
         let is_small = |it: &Expr| it.data_type.is_integer() && it.data_type != DataType::BigInt;
         let mut result = Origin {
             texts: Vec::new(),
-            is_small_integer: name == "CAST"
-                && expr.data_type == DataType::Double
-                && arguments.iter().all(is_small),
+            is_small_integer: match name {
+                "CAST" => expr.data_type == DataType::Double && arguments.iter().all(is_small),
+                _ => expr.as_literal().is_some_and(Value::is_null),
+            },
         };
         let (orders, chooses) = (ORDERINGS.contains(&name), CHOICES.contains(&name));
         for (at, origin) in origins.iter().enumerate() {
