@@ -11,6 +11,7 @@ use crate::process::{Process, cpu_seconds};
 use crate::{Result, figures, server};
 
 const QUERIES: u64 = 200;
+const COMPACTION_TIME: Duration = Duration::from_secs(10);
 const IDLE_VIEWS: u64 = 30;
 const SECONDS_PER_DAY: f64 = 86_400.0;
 
@@ -75,8 +76,9 @@ pub(crate) fn lookups(broker: &Broker, sizes: &[u64]) -> Result {
             "CREATE MATERIALIZED VIEW {view} AS SELECT * FROM {table}"
         )])?;
         for (kind, name) in [("captured table", &table), ("view", &view)] {
-            // The first query copies the table to the worker.
+            // The first query copies the table to the worker, whose store then compacts it.
             worker.run([format!("SELECT * FROM {name} WHERE id = 0")])?;
+            std::thread::sleep(COMPACTION_TIME);
             for (shape, width) in [("one key", 1), ("ten keys", 10)] {
                 let firsts = (0..QUERIES).map(|at| at * rows / QUERIES);
                 let query = |id: u64| match width {

@@ -74,8 +74,8 @@ const SCENARIOS: [Entry; 26] = [
     ),
     Entry::new(
         "lookups",
-        "One `psql` session sends 200 queries for a key or a range of keys, after a first query \
-         has copied the table to the worker",
+        "One `psql` session sends 200 queries for a key or a range of keys, 10 s after a first \
+         query has copied the table to the worker",
     ),
     Entry::new(
         "idle",
