@@ -146,17 +146,18 @@ impl Segment {
     ) -> io::Result<()> {
         let target = self.relative(point.next_offset);
         let id = self.id();
+        // A replay may find zeros behind the point, if the power failed while the files grew again.
         let kept = self
             .offsets
             .partition_point(&|| files.file(id, FileKind::Offsets), |entry| {
-                entry.relative < target
+                entry.relative < target && entry.position > 0
             })?;
         self.offsets.truncate(kept);
 
         let times = || files.file(id, FileKind::Times);
-        let kept = self
-            .times
-            .partition_point(&times, |entry| entry.relative < target)?;
+        let kept = self.times.partition_point(&times, |entry| {
+            entry.relative < target && (entry.relative, entry.timestamp.0) != (0, 0)
+        })?;
         self.times.truncate(kept);
         let saved = self.times.saved_count();
         self.saved_time = match saved.checked_sub(1) {

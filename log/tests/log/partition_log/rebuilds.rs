@@ -167,6 +167,27 @@ fn damage(disk: &SimDisk, path: &Path, way: usize) -> io::Result<()> {
 
 const DAMAGES: usize = 8;
 
+/// The indexes were cut by a truncation and had grown again when the power failed.
+#[test]
+fn a_replayed_truncation_drops_the_zeros_behind_its_point() {
+    for extension in ["index", "timeindex"] {
+        let disk = SimDisk::new(1);
+        let mut log = Fixture::new(&disk, Path::new("/"), config());
+        for time in 1_000..1_060 {
+            log.append(vec![batch(&[time], 50)]);
+        }
+        let state = log.checkpoint();
+        let path = format!("/topic-0/{:020}.{extension}", 0);
+        damage(&disk, Path::new(&path), 2).unwrap();
+
+        log.open(&state);
+        log.log.recover_truncate(index(1)).unwrap();
+        log.log.finish_recovery().unwrap();
+        scrub(&log);
+        assert!(log.cache.damage().is_empty(), "{extension}");
+    }
+}
+
 #[test]
 fn damage_to_any_derived_file_changes_no_result_and_is_repaired_for_good() {
     let (intact, state) = written();
