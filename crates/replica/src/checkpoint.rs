@@ -581,9 +581,7 @@ impl<D: Disk> Shard<D> {
             }
         }
 
-        let removals = self
-            .directories
-            .finish_removals(progress.removed, &self.config.dir);
+        let removals = self.directories.finish_removals(progress.removed);
         self.effects
             .extend(removals.into_iter().map(Effect::RemoveLog));
     }
@@ -595,8 +593,7 @@ impl<D: Disk> Shard<D> {
             self.effects.push(Effect::Notice(notice));
             return; // Keep the name reserved, so that no partition adopts the leftovers.
         }
-        let name = dir.strip_prefix(&self.config.dir).unwrap_or(&dir);
-        self.directories.release(&name.to_string_lossy());
+        self.directories.on_deleted(&dir, &self.config.dir);
     }
 
     /// Handles the result of allocating or erasing a journal chunk.

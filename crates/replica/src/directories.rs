@@ -1,8 +1,8 @@
 //! The names of partition directories, and the removed logs that still occupy some of them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use thalweg_log::disk::Disk;
 use thalweg_log::partition::LogRemoval;
@@ -42,6 +42,8 @@ pub(crate) struct Directories<D: Disk> {
     reserved: BTreeSet<(String, String)>,
     /// Logs whose removal is not yet in the manifest, oldest first.
     removed: Vec<RemovedLog<D>>,
+    /// The former names of the directories that are being deleted.
+    deleting: BTreeMap<PathBuf, String>,
 }
 
 impl<D: Disk> Default for Directories<D> {
@@ -49,6 +51,7 @@ impl<D: Disk> Default for Directories<D> {
         Self {
             reserved: BTreeSet::new(),
             removed: Vec::new(),
+            deleting: BTreeMap::new(),
         }
     }
 }
@@ -88,19 +91,27 @@ impl<D: Disk> Directories<D> {
         last.map_or(self.removed.len(), |(count, _)| count)
     }
 
-    /// Marks the oldest `count` removed logs for deletion, and releases the names under `root` that
-    /// this frees. The manifest must have dropped these logs. Returns the files to delete.
-    pub(crate) fn finish_removals(&mut self, count: usize, root: &Path) -> Vec<LogRemoval<D>> {
+    /// Marks the oldest `count` removed logs for deletion, and returns their files. The manifest must
+    /// have dropped these logs. A renamed directory keeps its name reserved until it is deleted, because
+    /// the removal of one of its segments may still be queued under the old path.
+    pub(crate) fn finish_removals(&mut self, count: usize) -> Vec<LogRemoval<D>> {
         let mut removals = Vec::new();
         for RemovedLog { dir, removal, .. } in self.removed.drain(..count) {
-            let removal = removal.map(LogRemoval::mark_for_deletion);
-            let path = root.join(&dir);
-            if removal.as_ref().is_none_or(|removal| removal.dir() != path) {
+            if let Some(removal) = removal.map(LogRemoval::mark_for_deletion) {
+                self.deleting.insert(removal.dir().to_owned(), dir);
+                removals.push(removal);
+            } else {
                 self.reserved.remove(&(dir.to_ascii_lowercase(), dir));
             }
-            removals.extend(removal);
         }
         removals
+    }
+
+    /// Releases the name of a directory under `root` that has been deleted.
+    pub(crate) fn on_deleted(&mut self, dir: &Path, root: &Path) {
+        let own = || dir.strip_prefix(root).unwrap_or(dir).display().to_string();
+        let name = self.deleting.remove(dir).unwrap_or_else(own);
+        self.release(&name);
     }
 }
 

@@ -97,7 +97,7 @@ pub enum Effect<D: Disk> {
     InSyncChanged(GroupId),
     /// Remove these files on a background thread. A missing file is not an error.
     Remove(Vec<PathBuf>),
-    /// Remove a partition's files on a background thread, then tell [`Shard::log_removed`].
+    /// Remove a partition's files on that thread, after the earlier ones, then tell [`Shard::log_removed`].
     ///
     /// [`Shard::log_removed`]: crate::Shard::log_removed
     RemoveLog(LogRemoval<D>),

@@ -443,6 +443,58 @@ fn many_removed_logs_are_renamed_over_several_checkpoints() {
     assert!(!node.shard.has_pending_removals());
 }
 
+#[test]
+fn a_late_removal_of_a_segment_spares_a_new_topic_of_the_same_name() {
+    let (mut node, mut late) = (Node::new(SimDisk::new(1)), Vec::new());
+    let mut checkpoint = |node: &mut Node| {
+        node.shard.start_checkpoint();
+        for _ in 0..10 {
+            node.shard.flush(NOW);
+            for effect in node.shard.take_effects() {
+                if matches!(effect, Effect::Remove(_) | Effect::RemoveLog(_)) {
+                    late.push(effect);
+                } else {
+                    node.perform(effect);
+                }
+            }
+        }
+    };
+    let old = node.add_unbuffered("orders");
+    let mut ticket = node.append(old, batch(&["old"]));
+    node.settle();
+    ticket.part += 1;
+    node.shard.delete_records(old, None, ticket).unwrap();
+    checkpoint(&mut node);
+    node.shard.retain(NOW);
+    checkpoint(&mut node);
+    node.shard.remove(old);
+    checkpoint(&mut node);
+
+    let mut again = spec("orders");
+    again.topic = Uuid::from_bytes([2; 16]);
+    let new = node.shard.add(again.clone(), NOW);
+    node.settle();
+    node.append(new, batch(&["new"]));
+    node.settle();
+    checkpoint(&mut node);
+    assert!(matches!(late[0], Effect::Remove(_)), "{late:?}");
+    for effect in late {
+        if let Effect::Remove(paths) = effect {
+            for path in paths {
+                let _gone = node.disk.remove_file(&path);
+            }
+        } else {
+            node.perform(effect);
+        }
+    }
+
+    node.disk.restart(PowerCut::KeepsUnsynced);
+    let mut node = Node::new(node.disk.clone());
+    let new = node.shard.add(again, NOW);
+    node.settle();
+    assert_eq!(node.values(new), ["new"]);
+}
+
 /// The partition's record is only in the journal, and a checkpoint releases that block.
 #[test]
 fn interrupted_log_removal_is_finished_at_the_next_start() {
