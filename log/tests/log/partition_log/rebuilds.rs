@@ -171,20 +171,38 @@ const DAMAGES: usize = 8;
 #[test]
 fn a_replayed_truncation_drops_the_zeros_behind_its_point() {
     for extension in ["index", "timeindex"] {
-        let disk = SimDisk::new(1);
-        let mut log = Fixture::new(&disk, Path::new("/"), config());
-        for time in 1_000..1_060 {
-            log.append(vec![batch(&[time], 50)]);
-        }
-        let state = log.checkpoint();
         let path = format!("/topic-0/{:020}.{extension}", 0);
-        damage(&disk, Path::new(&path), 2).unwrap();
+        // Returns the length of the file after the replay.
+        let replay = |zeros_from: Option<u64>| {
+            let disk = SimDisk::new(1);
+            let config = LogConfig {
+                segment_bytes: 1 << 20,
+                ..config()
+            };
+            let mut log = Fixture::new(&disk, Path::new("/"), config);
+            for time in 1_000..1_060 {
+                log.append(vec![batch(&[time], 50)]);
+            }
+            // Only a clean shutdown saves so few index entries.
+            log.restart();
+            let state = log.checkpoint();
+            let file = disk.open(Path::new(&path), OpenMode::Write).unwrap();
+            if let Some(from) = zeros_from {
+                let zeros = vec![0; usize::try_from(file.len().unwrap() - from).unwrap()];
+                assert!(from > 0 && !zeros.is_empty(), "{extension}");
+                file.write_all_at(&zeros, from).unwrap();
+            }
 
-        log.open(&state);
-        log.log.recover_truncate(index(1)).unwrap();
-        log.log.finish_recovery().unwrap();
-        scrub(&log);
-        assert!(log.cache.damage().is_empty(), "{extension}");
+            log.open(&state);
+            log.log.recover_truncate(index(4)).unwrap();
+            log.log.finish_recovery().unwrap();
+            log.restart();
+            scrub(&log);
+            assert!(log.cache.damage().is_empty(), "{extension}");
+            file.len().unwrap()
+        };
+        let kept = replay(None);
+        assert_eq!(replay(Some(kept)), kept, "{extension}");
     }
 }
 
