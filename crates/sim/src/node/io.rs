@@ -74,6 +74,9 @@ impl JobResult {
 impl SimNode {
     /// Performs a job and reports the result to the shard, at once or after a further delay.
     pub(crate) fn perform(&mut self, job: u64, at: Tick) {
+        for earlier in self.removals_before(job) {
+            self.perform(earlier, at);
+        }
         let now = self.clock(at);
         let Some(running) = &mut self.running else {
             return;
@@ -110,6 +113,15 @@ impl SimNode {
             }
             Job::RemoveLog(removal) => running.shard.log_removed(removal.perform()),
         }
+    }
+
+    /// The pending removals of files that precede a log's removal, with which they share a thread.
+    fn removals_before(&self, job: u64) -> Vec<u64> {
+        let jobs = self.running.as_ref().map(|running| &running.jobs);
+        let jobs = jobs.filter(|jobs| matches!(jobs.get(&job), Some(Job::RemoveLog(_))));
+        let earlier = jobs.into_iter().flat_map(|jobs| jobs.range(..job));
+        let removals = earlier.filter(|(_, job)| matches!(job, Job::Remove(_)));
+        removals.map(|(&id, _)| id).collect()
     }
 
     /// The oldest pending job that writes a journal block, or the oldest that does not.
