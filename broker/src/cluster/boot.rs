@@ -90,6 +90,9 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
         let group = shard.add(spec, now);
         metadata_log::locate_members(shard, group, founder);
         shard.set_lag_max(cluster.config.replica_lag_max_ms());
+        if !cluster.config.prefers_near_replicas() {
+            shard.serve_only_from_leaders();
+        }
         group
     });
 

@@ -83,6 +83,7 @@ impl Node {
         std::fs::create_dir_all(&config.dir).unwrap();
         let mut shard = Shard::open(RealDisk::default(), config, now(0)).unwrap();
         shard.allow_write_behind(512 << 20);
+        shard.serve_only_from_leaders();
 
         let mut led = Vec::new();
         for partition in 0..PARTITIONS {

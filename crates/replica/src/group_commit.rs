@@ -505,6 +505,9 @@ impl<D: Disk> Shard<D> {
                 self.tail_budget.charge(group, cost);
             }
 
+            if proposals.is_empty() {
+                replica.cadence.note_append(now.tick);
+            }
             replica.proposed = (term, index);
             proposals.push(data);
         }

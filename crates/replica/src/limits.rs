@@ -188,6 +188,10 @@ pub(crate) const QUIESCE_SOON_TICKS: u32 = 2;
 /// follower see a record that much later.
 pub(crate) const COMMIT_DELAY_MS: u64 = 10;
 
+/// A partition whose last two appends were less than this apart expects the next one as soon. With
+/// longer gaps, its ticks would cost more than the notices that it saves.
+pub(crate) const APPEND_EXPECTED_MS: u64 = RAFT_TICK_MS;
+
 /// Timeout of a leadership transfer. Clients wait as long.
 pub const LEADER_TRANSFER_MS_MAX: u64 = 1_500;
 

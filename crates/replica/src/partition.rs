@@ -21,6 +21,7 @@ use crate::large_entries::LargeEntries;
 use crate::leader_transfer::LeaderTransfer;
 use crate::log_start::LogStartChange;
 use crate::min_isr::MinIsrTracker;
+use crate::pacing::Cadence;
 use crate::peers::ReadBack;
 use crate::salvage::SalvageStep;
 use crate::segment_copy::SegmentCopy;
@@ -264,6 +265,7 @@ pub(crate) struct Replica<D: Disk> {
     pub(crate) is_awake: bool,
     /// Ticks since the group's last activity.
     pub(crate) idle_ticks: u32,
+    pub(crate) cadence: Cadence,
     /// Whether its settings were applied, beyond the stored spec. Without them it must not lead.
     pub(crate) is_configured: bool,
     /// The partition's last unclean election.
@@ -336,6 +338,7 @@ impl<D: Disk> Replica<D> {
             reads: BTreeMap::new(),
             is_awake: false,
             idle_ticks: 0,
+            cadence: Cadence::default(),
             is_configured: false,
             unclean: None,
             was_elected_before_start: false,

@@ -81,9 +81,9 @@ pub use reverts::{
     restore_after_blackout, restore_elected_replica, restore_sole_voter,
     restore_to_before_registration, return_from_blackout,
 };
-#[doc(hidden)]
-pub use run::run_eagerly;
 pub use run::{Outcome, Plan, run};
+#[doc(hidden)]
+pub use run::{run_eagerly, run_with_follower_reads};
 pub use single_node::play_anomaly;
 pub use trace::Trace;
 pub use violation::Violation;

@@ -14,14 +14,14 @@ use std::time::Duration;
 
 use thalweg_sim::{
     Outcome, Plan, PowerLoss, Progress, Workload, check_balancer, power_loss, run, run_drill,
-    run_eagerly, run_with_write_caching,
+    run_eagerly, run_with_follower_reads, run_with_write_caching,
 };
 
 const USAGE: &str = "usage: thalweg-sim [--seeds N] [--from SEED] [--nodes N] [--seconds N] [--workload mixed|contest|moves|tight|lag|groups|compaction|pairs|production|bulk|large|balance]
        thalweg-sim --balancer [--seeds N] [--from SEED]
        thalweg-sim --write-caching [--seeds N] [--from SEED] [--nodes N] [--seconds N] [--trace]
        thalweg-sim --drills [--seeds N] [--from SEED] [--trace]
-       thalweg-sim --seed SEED [--nodes N] [--workload W] [--eager] [--trace]
+       thalweg-sim --seed SEED [--nodes N] [--workload W] [--eager | --follower-reads] [--trace]
        thalweg-sim --power-loss [--seed SEED] [--operations N] [--images N] [--threads N]";
 
 /// The interval between progress lines of a long run.
@@ -33,6 +33,8 @@ enum Mode {
     Workload,
     /// A workload on nodes that send the messages of release 0.4.0.
     Eager,
+    /// A workload on nodes that announce each commit promptly, whatever the seed.
+    FollowerReads,
     WriteCaching,
     Drills,
     PowerLoss,
@@ -43,6 +45,7 @@ impl Mode {
     fn of_flag(flag: &str) -> Option<Self> {
         match flag {
             "--eager" => Some(Self::Eager),
+            "--follower-reads" => Some(Self::FollowerReads),
             "--write-caching" => Some(Self::WriteCaching),
             "--drills" => Some(Self::Drills),
             "--power-loss" => Some(Self::PowerLoss),
@@ -70,7 +73,11 @@ struct Args {
 fn main() -> ExitCode {
     match parse(std::env::args().skip(1)) {
         Some(args) => match args.mode {
-            Mode::Workload | Mode::Eager | Mode::WriteCaching | Mode::Drills => run_all(&args),
+            Mode::Workload
+            | Mode::Eager
+            | Mode::FollowerReads
+            | Mode::WriteCaching
+            | Mode::Drills => run_all(&args),
             Mode::PowerLoss => run_power_loss(&args),
             Mode::Balancer => run_balancer(&args),
         },
@@ -224,6 +231,8 @@ fn run_all(args: &Args) -> ExitCode {
             return result.outcome;
         } else if args.mode == Mode::Eager {
             return run_eagerly(plan);
+        } else if args.mode == Mode::FollowerReads {
+            return run_with_follower_reads(plan);
         } else if args.mode != Mode::WriteCaching {
             return run(plan);
         }
@@ -342,6 +351,8 @@ fn replay_command(plan: Plan, mode: Mode) -> String {
         "--write-caching".to_owned()
     } else if mode == Mode::Eager {
         format!("--workload {workload} --eager")
+    } else if mode == Mode::FollowerReads {
+        format!("--workload {workload} --follower-reads")
     } else {
         format!("--workload {workload}")
     };

@@ -76,7 +76,25 @@ pub struct Outcome {
 /// Runs a seed. In every fifth one, every other node sends the messages of release 0.4.0.
 #[must_use]
 pub fn run(plan: Plan) -> Outcome {
-    run_with_eager_nodes(plan, |node| plan.seed.is_multiple_of(5) && node.0 % 2 == 1)
+    run_mixed(plan, serves_only_from_leaders(plan.seed))
+}
+
+/// Runs a seed like [`run`], but always on nodes that announce each commit within 10 ms, as they do
+/// for consumers that read from followers.
+#[doc(hidden)]
+#[must_use]
+pub fn run_with_follower_reads(plan: Plan) -> Outcome {
+    run_mixed(plan, false)
+}
+
+/// Whether a seed's nodes have no replica selector, which holds for half of all seeds.
+pub(crate) fn serves_only_from_leaders(seed: u64) -> bool {
+    seed % 4 < 2
+}
+
+fn run_mixed(plan: Plan, only_from_leaders: bool) -> Outcome {
+    let is_eager = |node: &BrokerId| plan.seed.is_multiple_of(5) && node.0 % 2 == 1;
+    run_with_pacing(plan, is_eager, only_from_leaders)
 }
 
 /// Runs a seed in which all nodes send the messages of release 0.4.0. Each message takes random
@@ -84,15 +102,20 @@ pub fn run(plan: Plan) -> Outcome {
 #[doc(hidden)]
 #[must_use]
 pub fn run_eagerly(plan: Plan) -> Outcome {
-    run_with_eager_nodes(plan, |_| true)
+    run_with_pacing(plan, |_| true, false)
 }
 
-fn run_with_eager_nodes(plan: Plan, is_eager: impl Fn(&BrokerId) -> bool) -> Outcome {
+fn run_with_pacing(
+    plan: Plan,
+    is_eager: impl Fn(&BrokerId) -> bool,
+    only_from_leaders: bool,
+) -> Outcome {
     let mut random = Random::new(plan.seed);
     let mut swarm = Swarm::draw(&mut random.split(), plan.nodes, plan.workload);
     swarm.vary_thresholds(plan.seed);
     let nodes = (1..).map(BrokerId).zip(0..plan.nodes).map(|(id, _)| id);
     swarm.eager_nodes = nodes.filter(is_eager).collect();
+    swarm.serves_only_from_leaders = only_from_leaders;
     swarm.work_us = swarm.work_us.min(plan.seconds_max * 1_000_000);
     let mut world = World::new(swarm, random, Trace::new(plan.traced));
     populate(&mut world);

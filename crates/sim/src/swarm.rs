@@ -132,6 +132,8 @@ pub(crate) struct Swarm {
     pub(crate) cache_limits: Option<CacheLimits>,
     /// The nodes that send all the messages that release 0.4.0 does.
     pub(crate) eager_nodes: Vec<BrokerId>,
+    /// Whether the other nodes leave a commit index to an append that they expect.
+    pub(crate) serves_only_from_leaders: bool,
 }
 
 impl Swarm {
@@ -278,6 +280,7 @@ impl Swarm {
             tail_bytes_max: TAIL_BYTES_MAX,
             cache_limits: None,
             eager_nodes: Vec::new(),
+            serves_only_from_leaders: false,
         }
     }
 

@@ -11,7 +11,7 @@ use thalweg_replica::CacheLimits;
 
 use crate::node::{Crash, LeaderOffsets};
 use crate::oracle::ReplicaContents;
-use crate::run::{Outcome, Plan, outcome, populate};
+use crate::run::{Outcome, Plan, outcome, populate, serves_only_from_leaders};
 use crate::swarm::Swarm;
 use crate::trace::Trace;
 use crate::violation::Violation;
@@ -42,6 +42,7 @@ pub struct CachingOutcome {
 pub fn run_with_write_caching(plan: Plan) -> CachingOutcome {
     let mut random = Random::new(plan.seed);
     let mut swarm = draw_swarm(&mut random.split(), plan.nodes);
+    swarm.serves_only_from_leaders = serves_only_from_leaders(plan.seed);
     swarm.work_us = swarm.work_us.min(plan.seconds_max * 1_000_000);
     let mut world = World::new(swarm, random, Trace::new(plan.traced));
     populate(&mut world);

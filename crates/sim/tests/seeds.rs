@@ -12,7 +12,7 @@ use situation::search;
 use thalweg_sim::Workload::{
     Balance, Bulk, Compaction, Contest, Groups, Lag, Large, Mixed, Moves, Pairs, Production, Tight,
 };
-use thalweg_sim::{Outcome, Plan, Workload, run, run_eagerly};
+use thalweg_sim::{Outcome, Plan, Workload, run, run_eagerly, run_with_follower_reads};
 
 /// The runs of a test, which differ only in their seeds.
 #[derive(Clone, Copy)]
@@ -44,6 +44,12 @@ impl Runs {
     /// `cargo xtask sim` repeats these runs without `--eager`.
     fn saving_messages(self) -> Self {
         Self { run, ..self }
+    }
+
+    /// `cargo xtask sim --follower-reads` repeats these runs.
+    fn with_follower_reads(mut self) -> Self {
+        self.run = run_with_follower_reads;
+        self
     }
 
     fn traced(mut self) -> Self {
@@ -570,7 +576,7 @@ fn bypassed_node_with_an_uncommitted_record_rejoins_once_it_is_given_up() {
         "# restarts itself",
     ];
     production(3)
-        .saving_messages()
+        .with_follower_reads()
         .reach(&[710_001_217], &events);
 }
 
@@ -580,7 +586,7 @@ fn bypassed_node_with_an_uncommitted_record_rejoins_once_it_is_given_up() {
 fn node_that_is_bypassed_in_a_later_start_is_given_up() {
     let events = ["# shows a rollback", "has diverged", "# is given up"];
     production(3)
-        .saving_messages()
+        .with_follower_reads()
         .reach(&[781_001_973], &events);
 }
 
@@ -589,7 +595,7 @@ fn node_that_is_bypassed_in_a_later_start_is_given_up() {
 fn node_that_is_bypassed_in_another_partition_is_given_up() {
     let events = ["shows a rollback", "has diverged", "is given up"];
     production(5)
-        .saving_messages()
+        .with_follower_reads()
         .reach(&[785_000_339], &events);
 }
 
@@ -605,7 +611,7 @@ fn replica_is_removed_only_after_the_remaining_replicas_have_responded() {
 fn rack_is_lost_only_when_both_of_two_replicas_vote() {
     let events = ["healed", "is too slow", "replicas take over", "the rack of"];
     production(4)
-        .saving_messages()
+        .with_follower_reads()
         .reach(&[781_001_650], &events);
 }
 
@@ -615,7 +621,7 @@ fn rack_is_lost_only_when_both_of_two_replicas_vote() {
 fn reader_accepts_the_gaps_of_a_replica_salvaged_without_its_journal() {
     let events = ["a bit flips", "cannot be saved", "that are lost"];
     production(5)
-        .saving_messages()
+        .with_follower_reads()
         .reach(&[781_002_607], &events);
 }
 
@@ -625,7 +631,7 @@ fn reader_accepts_the_gaps_of_a_replica_salvaged_without_its_journal() {
 fn heir_serves_no_records_that_an_unclean_election_has_discarded() {
     let events = ["has elected", "continues without", "installed a snapshot"];
     production(4)
-        .saving_messages()
+        .with_follower_reads()
         .reach(&[783_000_330], &events);
 }
 
@@ -634,7 +640,7 @@ fn heir_serves_no_records_that_an_unclean_election_has_discarded() {
 #[test]
 fn late_removal_spares_a_snapshot_whose_name_is_in_use_again() {
     production(4)
-        .saving_messages()
+        .with_follower_reads()
         .reach(&[784_002_102], &["truncates"]);
 }
 
@@ -644,7 +650,7 @@ fn late_removal_spares_a_snapshot_whose_name_is_in_use_again() {
 fn node_ignores_responses_to_its_previous_process() {
     let events = ["restarts itself", "loses its disk", "Joined("];
     production(2)
-        .saving_messages()
+        .with_follower_reads()
         .reach(&[784_003_940], &events);
 }
 
@@ -654,7 +660,7 @@ fn node_ignores_responses_to_its_previous_process() {
 fn only_replica_deletes_records_without_space_for_a_producer_snapshot() {
     let events = ["deleting old records of", "is_replicated: false"];
     production(2)
-        .saving_messages()
+        .with_follower_reads()
         .reach(&[785_000_616], &events);
 }
 

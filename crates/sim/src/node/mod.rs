@@ -162,6 +162,8 @@ pub(crate) struct SimNode {
     tail_bytes_max: usize,
     /// See [`Swarm::eager_nodes`].
     is_eager: bool,
+    /// See [`Swarm::serves_only_from_leaders`].
+    serves_only_from_leaders: bool,
     /// The skew of its wall clock. The next field is the speed of its clocks, in thousandths.
     clock_offset_ms: i64,
     clock_per_mille: u64,
@@ -263,6 +265,7 @@ impl SimNode {
             thresholds: swarm.thresholds,
             tail_bytes_max: swarm.tail_bytes_max,
             is_eager: swarm.eager_nodes.contains(&id),
+            serves_only_from_leaders: swarm.serves_only_from_leaders,
             bulk_bytes_before: 0,
             running: None,
         }
@@ -387,6 +390,9 @@ impl SimNode {
             shard.replicate_eagerly();
         } else if self.thresholds.write_behind_divisor > 1 {
             shard.limit_campaigns(1 + self.thresholds.write_behind_divisor % 3);
+        }
+        if !self.is_eager && self.serves_only_from_leaders {
+            shard.serve_only_from_leaders();
         }
         if !self.is_eager && self.id.0 % 2 == 0 {
             // The node behaves as if it had 6,000 replicas.

@@ -67,6 +67,47 @@ fn followers_learn_of_a_commit_within_ten_milliseconds() {
     assert_eq!(high_watermarks(&cluster, group), [1; 3]);
 }
 
+/// Like [`idle_partition`], on nodes that send no consumer to a follower.
+fn partition_without_follower_reads(eager_nodes: &[usize]) -> (Cluster, GroupId) {
+    let (mut cluster, group) = idle_partition(eager_nodes);
+    cluster.nodes[0].shard.serve_only_from_leaders();
+    (cluster, group)
+}
+
+#[test]
+fn steady_appends_carry_the_commit_index_without_follower_reads() {
+    let counts = [1_000, 50, 5].map(|interval_ms| {
+        let (mut cluster, group) = partition_without_follower_reads(&[]);
+        let before = messages(&cluster);
+        for _ in 0..100 {
+            cluster.append(0, group, "value");
+            cluster.run(interval_ms);
+        }
+        cluster.run(211);
+        assert_eq!(high_watermarks(&cluster, group), [100; 3]);
+        messages(&cluster) - before
+    });
+    // Of steady appends, only the first and the last are followed by notices.
+    assert_eq!(counts, [600, 404, 404]);
+}
+
+#[test]
+fn followers_learn_of_a_commit_if_the_expected_append_does_not_come() {
+    // The pause moves the last append through each phase of a Raft tick.
+    for pause_ms in (0..100).step_by(7) {
+        for eager_nodes in [&[][..], &[1, 2]] {
+            let (mut cluster, group) = partition_without_follower_reads(eager_nodes);
+            cluster.run(pause_ms);
+            cluster.append(0, group, "first");
+            cluster.run(50);
+            let ticket = cluster.append(0, group, "last");
+            cluster.run_until("it is committed", |it| it.outcome(0, ticket).is_some());
+            cluster.run(211);
+            assert_eq!(high_watermarks(&cluster, group), [2; 3], "{pause_ms} ms");
+        }
+    }
+}
+
 #[test]
 fn group_quiesces_soon_after_its_election_and_after_an_append() {
     let (mut cluster, _) = idle_partition(&[]);
