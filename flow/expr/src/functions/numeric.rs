@@ -1,5 +1,5 @@
 //! PostgreSQL's `numeric` in decimals of 38 digits. A result that has more than 20 digits after the
-//! point is rounded there. It is an error if that leaves zero, or if it has too many before the point.
+//! point is rounded there, and one with too many before the point is an error.
 
 use flow_model::decimal::{self, PRECISION_MAX};
 use flow_model::{DataType as T, Value, exact};
@@ -63,9 +63,7 @@ fn arithmetic(name: &str, args: Vec<Expr>) -> Result<Expr> {
             _ if b.0 == 0 => return Err(DIVISION_BY_ZERO.to_owned()),
             _ => exact::quotient(a, b, scale),
         };
-        let may_be_zero = matches!(name, "+" | "-") || a.0 == 0 || b.0 == 0;
         digits
-            .filter(|it| *it != 0 || may_be_zero)
             .map(Value::Decimal)
             .ok_or_else(|| out_of_range(&result))
     })

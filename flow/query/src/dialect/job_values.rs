@@ -134,13 +134,11 @@ pub(super) fn value(datum: &Datum, own: &Arrow, to: &T) -> Result<Value> {
             .unwrap_or(f64::NAN)
             .into(),
         (_, T::Decimal(precision, scale)) => {
-            let number = datum.numeric()?;
-            let digits = number
-                .round((*scale).into(), Rounding::HalfAway)
+            let rounded = datum.numeric()?.round((*scale).into(), Rounding::HalfAway);
+            let digits = rounded
                 .stored(*precision, *scale as i8)
                 .ok()
-                .and_then(|it| i128::try_from(it).ok())
-                .filter(|it| *it != 0 || number.signum() == 0);
+                .and_then(|it| i128::try_from(it).ok());
             let cause = || {
                 invalid(format!(
                     "a result is out of range for {to}; cast an operand to double precision"

@@ -89,6 +89,17 @@ fn differs_in_engine(term: &Term, args: &[Expr]) -> bool {
     }
 }
 
+/// Whether a computed decimal is compared with zero. A job's type would round `1e-12 * 1e-12` to that.
+fn tests_lossy_sign(name: &str, args: &[Operand]) -> bool {
+    let is_zero = |it: &Operand| {
+        let number = it.expr.as_literal().filter(|it| !it.is_null());
+        it.expr.data_type.digits().is_some() && number.is_some_and(|it| it.as_digits() == 0)
+    };
+    COMPARISONS.contains(&name)
+        && args.iter().any(is_zero)
+        && args.iter().any(|it| it.is_lossy && it.course.is_none())
+}
+
 /// Returns the column that a bare `pi` names. The parser has read it as Flink's constant.
 fn column_pi(scope: &Scope, term: &Term) -> Option<Term> {
     if !matches!(&term.kind, TermKind::Call(call) if call.name == "PI" && call.written.is_none()) {
@@ -422,6 +433,7 @@ impl Planner<'_> {
                 || !matches!(term.kind, TermKind::Call(_)));
         let prefers_own = is_opaque
             || (!takes_rows
+                && !tests_lossy_sign(name, args)
                 && !differs_in_engine(term, &exprs)
                 && (keeps_time
                     || !self.cluster.keeps_decimals()

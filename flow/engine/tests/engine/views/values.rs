@@ -212,28 +212,6 @@ fn decimals_are_exact_again_after_an_overflow() {
 }
 
 #[test]
-fn a_result_that_would_be_rounded_to_zero_is_an_error() {
-    let number = |exponent: u32| [Value::Decimal(10_i128.pow(exponent))];
-    for expression in ["{} * x", "{} / 1000000000000"] {
-        let of = |x| {
-            let query = format!("SELECT {} > 0 FROM t", expression.replace("{}", x));
-            View::new("x DECIMAL(38, 20)", &query)
-        };
-        let (mut view, mut advised) = (of("x"), of("x::double precision"));
-        for view in [&mut view, &mut advised] {
-            view.set("t", 1, &number(8));
-        }
-        assert_eq!((&*view.commit(), &*advised.commit()), ("", "true"));
-        let error = view.job.engine.blocking_error().unwrap();
-        assert!(error.contains("double precision"), "{error}");
-        view.set("t", 1, &number(12));
-        assert_eq!(view.commit(), "true");
-        view.set("t", 1, &[Value::Decimal(0)]);
-        assert_eq!(view.commit(), "false");
-    }
-}
-
-#[test]
 fn a_job_of_an_earlier_release_keeps_its_types_and_states() {
     let earlier = Cluster {
         has_exact_rules: false,

@@ -38,7 +38,8 @@ SELECT id, (SELECT max(e) FROM t b WHERE b.m = a.m) AS x, (SELECT count(*) FROM 
 SELECT avg(n) AS a, avg(id) AS b, sum(n) / count(*) AS g, round(100 * avg(n), 3) AS h, coalesce(avg(n), sum(n)) AS j, sum(f) FROM t
 SELECT id, n / 7 AS a, u * u - n AS b, round(u / 3, 9) AS g, round(n / sum(n) OVER (), 15) AS h FROM t
 SELECT a.id FROM t a JOIN (SELECT sum(n) AS v FROM t GROUP BY id) b ON a.n / 1.0001 = b.v
-SELECT id, exp(-u::double precision) > 0 AS a FROM t
+SELECT id, exp(-u) > 0 AS a, 0 < u / 1e12 * (u / 1e12) AS b, u * 1e-12 * 1e-12 = 0.0 AS g FROM t
+SELECT round(sum(n * exp(-u)), 9) AS a, round(max(1 / (1 + exp(-u))), 9) AS b FROM t WHERE exp(-u) < 2
 SELECT id, round(100 / n, 6) FROM t";
 
 /// Sorts the rows, and drops the zeros at the end of fractions, of which a view can have more.
@@ -102,12 +103,6 @@ fn captured_values_keep_their_meaning_in_queries_and_views() {
         }
     };
     await_views();
-
-    // exp(-300) has no digit in the places of a view. The advised form is among the queries.
-    let tiny = format!("CREATE TABLE tiny AS {CAPTURED} SELECT id, exp(-u) > 0 AS a FROM t");
-    cluster.workspace.write("tiny.sql", &tiny);
-    cluster.flow("deploy tiny.sql").succeeds();
-    cluster.becomes_with_notice("SELECT * FROM tiny", "", "to double precision");
 
     let is_told = || {
         let mut query = cluster.psql(&format!("SELECT * FROM v{}", queries.len() - 1));
