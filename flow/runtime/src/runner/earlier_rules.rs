@@ -51,6 +51,8 @@ enum Use {
     WithValue(Option<Column>),
     /// It is an argument of this function.
     Passed(String),
+    /// It is written to a table, whose readers take it for text.
+    Stored,
 }
 
 impl Use {
@@ -69,6 +71,9 @@ impl Use {
             Self::WithValue(other) => {
                 let other = other.as_ref().and_then(|it| types.get(it));
                 !own.has_one_spelling() || (is_padded && other != Some(own))
+            }
+            Self::Stored => {
+                is_padded || matches!(own, S::Caseless | S::Enum(_) | S::Label | S::Interval)
             }
             Self::Passed(name) if is_padded => !FIT_FOR_PADDING.contains(&name.as_str()),
             Self::Passed(name) => {
@@ -179,10 +184,14 @@ impl Hazards {
                 let updates = plan.nodes[node.inputs[0]].updates;
                 return self.visit_keyed(keys, logic, updates, input);
             }
+            Operator::Sink(_) => {
+                for origin in &input {
+                    self.note(origin, &|| Use::Stored);
+                }
+            }
             Operator::Start
             | Operator::Windows(..)
             | Operator::Lookup(_)
-            | Operator::Sink(_)
             | Operator::Service(_) => {}
         }
         input
@@ -231,10 +240,8 @@ impl Hazards {
         for item in order {
             self.note(&origin_at(&input, item.column), &|| Use::Ordered);
         }
-        for call in calls {
-            self.accumulate(call, retracts, &input);
-        }
-        match logic {
+        let results = Vec::from_iter(calls.iter().map(|it| self.accumulate(it, retracts, &input)));
+        let mut origins = match logic {
             Keyed::Aggregate(..) | Keyed::EarlyAggregate(..) => key,
             Keyed::MergedWindows(merged) => {
                 key.reverse();
@@ -244,13 +251,16 @@ impl Hazards {
             }
             Keyed::Pattern(_) => Vec::new(),
             _ => input,
-        }
+        };
+        origins.extend(results);
+        origins
     }
 
-    fn accumulate(&mut self, call: &Aggregate, retracts: bool, input: &[Origin]) {
+    /// Notes what an aggregate does, and returns the origin of its result.
+    fn accumulate(&mut self, call: &Aggregate, retracts: bool, input: &[Origin]) -> Origin {
         use Reducer as R;
         let Some(argument) = call.arguments.first().map(|at| origin_at(input, *at)) else {
-            return;
+            return Origin::default();
         };
         if call.distinct {
             self.note(&argument, &|| Use::Grouped);
@@ -263,6 +273,10 @@ impl Hazards {
             other => matches!(other, R::VarPop | R::VarSamp | R::StddevPop | R::StddevSamp),
         };
         self.retracts_doubles |= retracts && rounds && call.data_type.is_approximate();
+        Origin {
+            texts: argument.texts,
+            is_small_integer: false,
+        }
     }
 
     /// Notes what an expression does, and returns the origin of its result.
@@ -407,11 +421,20 @@ mod tests {
     #[test]
     fn only_a_use_that_depends_on_the_source_type_is_a_mistake() {
         const ENUM: &str = "enum('low','high')";
-        let grouped = "SELECT s, count(*) AS a FROM t GROUP BY s";
+        let grouped = "SELECT count(*) AS a FROM t GROUP BY s";
+        let having = "SELECT n FROM t GROUP BY n HAVING max(s) = 'low'";
+        let lagging =
+            "SELECT id FROM (SELECT id, lag(s) OVER (ORDER BY id) AS b FROM t) a WHERE b = 'x'";
         let filtered = "SELECT id FROM t WHERE s = 'low'";
         let joined = "SELECT a.id FROM t a JOIN t b ON a.s = b.s";
         for (query, source, expected) in [
-            ("SELECT id, s FROM t WHERE s IS NOT NULL", "citext", false),
+            ("SELECT id FROM t WHERE s IS NOT NULL", "citext", false),
+            ("SELECT id, s FROM t", "citext", true),
+            ("SELECT id, s FROM t", ENUM, true),
+            ("SELECT id, s FROM t", "jsonb", false),
+            (having, "char(9)", true),
+            (having, "char(3)", false),
+            (lagging, "citext", true),
             ("SELECT id FROM t WHERE lower(s) = 'a'", "citext", false),
             ("SELECT id FROM t WHERE s LIKE 'a%'", "citext", true),
             ("SELECT id FROM t WHERE rtrim(s) = 'a'", "char(9)", false),

@@ -86,17 +86,18 @@ pub(super) async fn states_after_backfill(client: &Client, topic: &str) -> Resul
 /// The kinds of caveats that a table has. A job that has only stopped is none of them, since it leaves the
 /// rows at least as current as they were at a query's start.
 #[derive(Clone, Copy)]
-pub(super) struct Defects([bool; 5]);
+pub(super) struct Defects([bool; 6]);
 
 impl Defects {
     pub(super) fn of<'a>(caveats: impl Iterator<Item = &'a Caveats>) -> Self {
-        let mut kinds = [false; 5];
+        let mut kinds = [false; 6];
         for it in caveats {
             kinds[0] |= it.incomplete.is_some();
             kinds[1] |= it.has_set_aside;
             kinds[2] |= it.lacks_expired_rows;
             kinds[3] |= it.is_outdated;
             kinds[4] |= !it.suspected_losses.is_empty();
+            kinds[5] |= it.keeps_rounding_errors || it.compares_as_text;
         }
         Self(kinds)
     }
@@ -340,7 +341,7 @@ impl Chain {
             if !faults.is_empty() {
                 notices.push(format!(
                     "table `{table}` may differ from its query, because {job} has the rules of release 0.5.0, by which {}; \
-                    drop that job's table and create it again",
+                    if its inputs still have all their records, drop that job's table and create it again",
                     faults.join(", and ")
                 ));
             }
