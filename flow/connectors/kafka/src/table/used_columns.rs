@@ -53,8 +53,11 @@ fn header<'a>(record: &Record<'a>, name: &str) -> Option<&'a [u8]> {
 }
 
 /// Whether a job that was planned for one source type is right for the other. It takes a `varchar`
-/// for text wherever it does not refuse a comparison.
+/// for text wherever it does not refuse a comparison, and stops rather than order an unknown label.
 fn compares_alike(planned: Option<&SourceType>, now: Option<&SourceType>) -> bool {
+    if let (Some(SourceType::Enum(planned)), Some(SourceType::Enum(now))) = (planned, now) {
+        return now.iter().filter(|it| planned.contains(it)).eq(planned);
+    }
     planned == now || (now.is_none() && planned.is_some_and(SourceType::is_plain_text))
 }
 
@@ -210,6 +213,8 @@ mod tests {
             ("citext", json!({}), true),
             ("varchar", json!({}), false),
             ("enum('a','b')", json!({"used": "enum('b','a')"}), true),
+            ("enum('a','b')", json!({"used": "enum('a','c')"}), true),
+            ("enum('a','b')", json!({"used": "enum('a','c','b')"}), false),
         ] {
             let mut columns = UsedColumns::new(&source());
             assert!(columns.needs_definition(), "a restart needs no new record");
