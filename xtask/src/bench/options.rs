@@ -25,8 +25,8 @@ pub(super) enum Subject {
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask bench")]
 pub(super) struct Options {
-    /// SUITE, SUITE/SCENARIO, `headline`, `all`, or `report`, which measures nothing [default:
-    /// node].
+    /// SUITE, SUITE/SCENARIO, `readme`, `headline`, `all`, or `report`, which measures nothing
+    /// [default: node].
     #[arg(value_name = "SUITE")]
     pub(super) suites: Vec<String>,
     /// Prints the scenarios of the suites.

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 
 use super::options::Options;
-use super::suites::{HEADLINE, SUITES, Suite, builds, node};
+use super::suites::{HEADLINE, README, SUITES, Suite, builds, node};
 
 /// Suites with the names of some of their scenarios, both in the order of the report.
 type Selection = Vec<(&'static Suite, Vec<&'static str>)>;
@@ -103,6 +103,7 @@ fn expand(options: &Options) -> Vec<&str> {
         .flat_map(|selector| match selector.as_str() {
             "all" => SUITES.map(|suite| suite.name).to_vec(),
             "headline" => HEADLINE.to_vec(),
+            "readme" => README.to_vec(),
             "report" => Vec::new(),
             selector => vec![selector],
         });
@@ -113,7 +114,7 @@ fn find(name: &str) -> Result<&'static Suite> {
     let suite = SUITES.into_iter().find(|suite| suite.name == name);
     suite.with_context(|| {
         let names = SUITES.map(|suite| suite.name).join(", ");
-        format!("no suite {name}; choose from {names}, headline, all and report")
+        format!("no suite {name}; choose from {names}, readme, headline, all and report")
     })
 }
 
@@ -176,6 +177,19 @@ mod tests {
         let all = selected("all --before b").unwrap();
         assert!(headline.iter().all(|path| all.contains(path)));
         assert!(selected("report").unwrap().is_empty());
+    }
+
+    #[test]
+    fn readme_selects_each_scenario_that_the_readme_cites() {
+        let readme = include_str!("../../../README.md");
+        let links = readme.split("benchmark-report.md#").skip(1);
+        let cited = Vec::from_iter(links.filter_map(|it| Some(it.split_once(')')?.0)));
+        let selected = selected("readme").unwrap();
+        assert!(!cited.is_empty());
+        for anchor in cited {
+            let is_cited = |path: &String| path.replace('/', "") == anchor;
+            assert!(selected.iter().any(is_cited), "{anchor}");
+        }
     }
 
     #[test]

@@ -55,6 +55,16 @@ pub(super) const HEADLINE: [&str; 14] = [
     "worker/keys",
 ];
 
+/// The scenarios that `readme` selects: those whose figures the README repeats.
+pub(super) const README: [&str; 6] = [
+    "node/start",
+    "replicated/latency",
+    "replicated/replicated-java-16",
+    "workloads/plain",
+    "disk/device-bytes",
+    "worker/nexmark",
+];
+
 /// Scenarios that share a method.
 #[derive(Debug)]
 pub(super) struct Suite {
