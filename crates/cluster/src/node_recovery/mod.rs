@@ -13,7 +13,7 @@ mod replacement;
 mod returning;
 mod ways_out;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use thalweg_log::disk::Disk;
@@ -171,11 +171,13 @@ impl Recovery {
         actions
     }
 
-    /// The status for each node that gets this one's heartbeats.
+    /// The status for each node that gets this one's heartbeats, or awaits its report. A restored
+    /// node may not know that it shares a partition with the latter, and cannot learn it meanwhile.
     #[must_use]
     pub fn statuses<D: Disk>(&self, shard: &Shard<D>) -> Vec<(BrokerId, Status)> {
         let status = |node| (node, self.guard.status(shard, node));
-        shard.linked_nodes().map(status).collect()
+        let nodes = BTreeSet::from_iter(shard.linked_nodes().chain(self.guard.awaiting_report()));
+        nodes.into_iter().map(status).collect()
     }
 
     /// The guard, which only events change.

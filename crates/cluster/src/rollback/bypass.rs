@@ -30,6 +30,11 @@ impl Guard {
         }
     }
 
+    /// The nodes that have bypassed this one, and still await its report as a witness.
+    pub(crate) fn awaiting_report(&self) -> impl Iterator<Item = BrokerId> {
+        self.bypassed_by.keys().copied()
+    }
+
     /// Whether a node has sent its log ends, and has yet to send its status.
     pub(super) fn awaits_responders(&self, now: Tick) -> bool {
         self.responders.iter().any(|(node, since)| {
