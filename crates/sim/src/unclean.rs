@@ -163,9 +163,10 @@ impl World {
                 .replicas
                 .iter()
                 .find(|candidate| candidate.id == elected.replica);
+            // A log that an earlier election has discarded is no longer synced, and may be salvaged.
             if elected.replica >= elected.first_new
                 && let Some(winner) = replica
-                && self.node(winner.broker).unreplayed.contains(&partition)
+                && (before.is_some() || self.node(winner.broker).unreplayed.contains(&partition))
             {
                 self.oracle
                     .allow_gaps_before(partition, LeaderEpoch::from(elected.term));
