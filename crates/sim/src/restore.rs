@@ -4,7 +4,7 @@
 //! one. Only restores that would destroy the last copy of records are excluded: that of the
 //! metadata log's sole voter, and any while the cluster recovers from another disk fault.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_model::{BrokerId, LeaderEpoch, LogIndex, Term, TopicPartition};
@@ -33,8 +33,6 @@ pub(crate) struct Restore {
     /// The end offset and last entry of each of its partitions, from the first leader that was
     /// seen. The high watermark would leave out records whose acknowledgements are in flight.
     catch_up_targets: BTreeMap<TopicPartition, (u64, (Term, LogIndex))>,
-    /// The bypassed nodes that the operator has given up. Once has to be enough.
-    given_up: BTreeSet<BrokerId>,
 }
 
 impl World {
@@ -61,7 +59,6 @@ impl World {
 
     fn back_up(&mut self, id: BrokerId, all: &[BrokerId]) {
         let now = self.schedule.now();
-        self.node(id).note_trusted_in_backup();
         if self.random.percent(50) {
             self.crash_and_restart(id, Crash::Kill);
         }
@@ -111,7 +108,6 @@ impl World {
             node: id,
             terms,
             catch_up_targets: BTreeMap::new(),
-            given_up: BTreeSet::new(),
         });
     }
 
@@ -167,20 +163,18 @@ impl World {
     pub(crate) fn give_up_if_bypassed(&mut self, id: BrokerId) {
         let now = self.schedule.now();
         let is_due = self.ending && now.0.saturating_sub(self.swarm.work_us) >= GIVE_UP_AFTER_US;
-        let restore = self.restore.as_mut().filter(|_| is_due);
-        let Some((restore, shard)) = restore.zip(self.nodes[Self::index(id)].shard()) else {
+        let Some(shard) = self.nodes[Self::index(id)].shard().filter(|_| is_due) else {
             return;
         };
 
-        // A backup can hold the proof of an earlier restore of another node.
-        let is_restored = |node: &&SimNode| node.id == restore.node || node.has_proof();
-        let others = self.nodes.iter().filter(|node| node.id != id);
-        let is_bypassed = others.filter(is_restored).any(|it| it.has_bypassed(id));
+        // The restore may be long ago, because another node's backup can prove it again.
+        let mut others = self.nodes.iter().filter(|node| node.id != id);
+        let is_bypassed = others.any(|it| it.was_restored() && it.has_bypassed(id));
         let has_diverged = shard
             .diverged()
             .filter_map(|group| shard.partition_of(group))
             .any(|partition| !self.catalog.lost.contains(&partition));
-        if !is_bypassed || !has_diverged || !restore.given_up.insert(id) {
+        if !is_bypassed || !has_diverged || !self.bypassed_given_up.insert(id) {
             return;
         }
 

@@ -1,6 +1,6 @@
 //! The event loop of one run, which drives the nodes, clients and faults of a seed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_model::{BrokerId, LeaderEpoch, Tick, TopicPartition};
@@ -166,6 +166,8 @@ pub(crate) struct World {
     /// Whether a drill has given up metadata after one of two replicas had led alone.
     pub(crate) may_have_lost_grant: bool,
     pub(crate) restore: Option<Restore>,
+    /// The bypassed nodes that the operator has given up. Once has to be enough.
+    pub(crate) bypassed_given_up: BTreeSet<BrokerId>,
     /// A disk was lost, and the metadata quorum has not been seen complete since.
     pub(crate) is_quorum_incomplete: bool,
     pub(crate) flips: u64,
@@ -219,6 +221,7 @@ impl World {
             restores: 0,
             may_have_lost_grant: false,
             restore: None,
+            bypassed_given_up: BTreeSet::new(),
             is_quorum_incomplete: false,
             flips: 0,
             elections: Elections::default(),

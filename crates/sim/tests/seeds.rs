@@ -599,6 +599,26 @@ fn node_that_is_bypassed_in_another_partition_is_given_up() {
         .reach(&[785_000_339], &events);
 }
 
+/// A node was restored to when it was the metadata's only voter. In the second run, a node was
+/// restored to when it had just been bypassed. The operator knew of neither bypass.
+#[test]
+fn node_that_an_old_backup_makes_bypassed_is_given_up() {
+    let events = ["shows a rollback", "has diverged", "is given up"];
+    for seed in [790_001_933, 790_007_609] {
+        production(3).saving_messages().reach(&[seed], &events);
+    }
+}
+
+/// A node was restored to before it shared a partition with a node that then bypassed it. It sent
+/// that node no report, so it postponed the snapshot of the metadata for ever.
+#[test]
+fn restored_node_reports_to_a_node_that_it_does_not_know() {
+    let events = ["# is restored", "# notes: __cluster_metadata-0"];
+    production(4)
+        .saving_messages()
+        .reach(&[790_007_874], &events);
+}
+
 /// The leader of an idle partition went from three voters to two, of which one had just lost its
 /// disk.
 #[test]
@@ -623,6 +643,16 @@ fn reader_accepts_the_gaps_of_a_replica_salvaged_without_its_journal() {
     production(5)
         .with_follower_reads()
         .reach(&[781_002_607], &events);
+}
+
+/// A second election found only the log that the first had discarded, which a power loss had left with
+/// gaps. The reader raised a false alarm at them.
+#[test]
+fn reader_accepts_the_gaps_of_a_discarded_log_that_is_salvaged() {
+    let events = ["has elected", "PowerLoss", "has elected", "that are lost"];
+    production(5)
+        .saving_messages()
+        .reach(&[790_008_087], &events);
 }
 
 /// A deletion kept an heir's high watermark above records that the election had discarded. A

@@ -174,10 +174,8 @@ pub(crate) struct SimNode {
     /// The entries of [`Self::trusted_after`] from earlier incarnations, since the disk was last
     /// restored.
     trusted_before: BTreeMap<TopicPartition, BTreeSet<BrokerId>>,
-    /// Like `trusted_before`, but with the entry of every incarnation instead of only the first.
-    all_trusted_before: Vec<BTreeSet<BrokerId>>,
-    /// See [`Self::note_trusted_in_backup`].
-    trusted_in_backup: Vec<BTreeSet<BrokerId>>,
+    /// See [`Self::has_bypassed`]; for earlier incarnations, also before a restore.
+    contacts_before: BTreeSet<BTreeSet<BrokerId>>,
     /// The part of [`Self::bulk_bytes`] from earlier incarnations.
     bulk_bytes_before: u64,
     running: Option<Running>,
@@ -224,8 +222,7 @@ impl SimNode {
             clock_offset_ms: later_ms + ahead - i64::try_from(offset).unwrap_or(0),
             clock_per_mille: (1000 - drift + random.below(2 * drift + 1)) * swarm.clock_speedup,
             trusted_before: BTreeMap::new(),
-            all_trusted_before: Vec::new(),
-            trusted_in_backup: Vec::new(),
+            contacts_before: BTreeSet::new(),
             profile: (swarm.operators > 0).then(|| NodeProfile {
                 directory: random_uuid(&mut random),
                 cluster: None,

@@ -22,6 +22,8 @@ pub(super) struct RecoveryDriver {
     pub(super) reached: BTreeSet<BrokerId>,
     /// See [`SimNode::trusted_after`]; with the term of the last entry at that moment.
     pub(super) trusted: BTreeMap<TopicPartition, (BTreeSet<BrokerId>, Option<Term>)>,
+    /// For each of those votes, the reached nodes that were still live.
+    pub(super) contacts: BTreeSet<BTreeSet<BrokerId>>,
     /// A witness has proven a rollback to this process.
     pub(super) has_proof: bool,
 }
@@ -70,6 +72,7 @@ impl Running {
             review_due: now.tick,
             reached: BTreeSet::new(),
             trusted: BTreeMap::new(),
+            contacts: BTreeSet::new(),
             has_proof: false,
         });
     }

@@ -2,7 +2,9 @@
 //! condition of ADR 0047 needs.
 
 use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
 
+use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_model::{BrokerId, TopicPartition};
 
 use super::{Running, SimNode};
@@ -19,30 +21,22 @@ impl SimNode {
         self.trusted_before.get(&partition).or(current)
     }
 
-    /// The nodes that this node had reached, for each assumption since its disk was last restored.
-    fn all_trusted(&self) -> impl Iterator<Item = &BTreeSet<BrokerId>> {
-        let driver = self.running.as_ref().and_then(|it| it.recovery.as_ref());
-        let current = driver.into_iter().flat_map(|it| it.trusted.values());
-        current.map(|it| &it.0).chain(&self.all_trusted_before)
-    }
-
-    /// Remembers the current assumptions, because a backup stores the nodes that they have bypassed.
-    pub(crate) fn note_trusted_in_backup(&mut self) {
-        let trusted: Vec<_> = self.all_trusted().cloned().collect();
-        self.trusted_in_backup = trusted;
-    }
-
-    /// Whether any replica has voted without `node`, since its restore or before its backup. The
-    /// partition does not matter, because a bypassed node keeps the conflicts of all its replicas.
+    /// Whether any replica has ever voted without `node`. The partition does not matter, because a
+    /// bypassed node keeps the conflicts of all its replicas, and its backups remember that.
     pub(crate) fn has_bypassed(&self, node: BrokerId) -> bool {
-        let mut votes = self.all_trusted().chain(&self.trusted_in_backup);
+        let driver = self.running.as_ref().and_then(|it| it.recovery.as_ref());
+        let current = driver.into_iter().flat_map(|it| &it.contacts);
+        let mut votes = current.chain(&self.contacts_before);
         votes.any(|it| !it.contains(&node))
+    }
+
+    pub(crate) fn was_restored(&self) -> bool {
+        self.profile.as_ref().is_some_and(|it| it.was_restored)
     }
 
     /// Forgets earlier assumptions, because they do not apply to the next rollback.
     pub(super) fn forget_trusted(&mut self) {
         self.trusted_before.clear();
-        self.all_trusted_before.clear();
         if let Some(driver) = self
             .running
             .as_mut()
@@ -71,9 +65,10 @@ impl SimNode {
             if end.map(|end| end.last.0) > *last_term {
                 let kept = self.trusted_before.entry(partition);
                 kept.or_insert_with(|| reached.clone());
-                self.all_trusted_before.push(reached.clone());
             }
         }
+        // The history file names the bypassed nodes, whatever the replica has stored.
+        self.contacts_before.extend(driver.contacts.clone());
     }
 }
 
@@ -82,11 +77,23 @@ impl Running {
         let Some(driver) = &mut self.recovery else {
             return;
         };
+        // A backup from before the metadata had other voters lets the node lead it without them.
+        let metadata = self.shard.local_replica(METADATA_PARTITION);
+        if driver.has_proof
+            && let Some(end) = metadata.and_then(|(group, _)| self.shard.log_end(group))
+            && end.voters == [end.replica]
+        {
+            driver.contacts.insert(BTreeSet::new());
+        }
         for group in driver.machine.guard().trusted() {
-            if let Some(partition) = self.shard.partition_of(group) {
+            if let Some(partition) = self.shard.partition_of(group)
+                && let Entry::Vacant(entry) = driver.trusted.entry(partition)
+            {
                 let last_term = self.shard.log_end(group).map(|end| end.last.0);
-                let trusted = driver.trusted.entry(partition);
-                trusted.or_insert_with(|| (driver.reached.clone(), last_term));
+                entry.insert((driver.reached.clone(), last_term));
+                let mut live = driver.reached.clone();
+                live.retain(|&node| self.shard.is_node_live(node));
+                driver.contacts.insert(live);
             }
         }
     }
