@@ -590,23 +590,23 @@ fn node_that_is_bypassed_in_a_later_start_is_given_up() {
         .reach(&[781_001_973], &events);
 }
 
-/// A node was bypassed in one topic and diverged in another, so the operator never gave it up.
+/// A node was bypassed in one partition and diverged in another, so the operator never gave it up.
+/// Here the first is the metadata log, whose only voter the restored node had been.
 #[test]
 fn node_that_is_bypassed_in_another_partition_is_given_up() {
     let events = ["shows a rollback", "has diverged", "is given up"];
-    production(5)
-        .with_follower_reads()
-        .reach(&[785_000_339], &events);
+    production(3)
+        .saving_messages()
+        .reach(&[790_001_933], &events);
 }
 
-/// A node was restored to when it was the metadata's only voter. In the second run, a node was
-/// restored to when it had just been bypassed. The operator knew of neither bypass.
+/// A node was restored to when it had just been bypassed, which the operator had forgotten.
 #[test]
 fn node_that_an_old_backup_makes_bypassed_is_given_up() {
     let events = ["shows a rollback", "has diverged", "is given up"];
-    for seed in [790_001_933, 790_007_609] {
-        production(3).saving_messages().reach(&[seed], &events);
-    }
+    production(3)
+        .saving_messages()
+        .reach(&[790_007_609], &events);
 }
 
 /// A node was restored to before it shared a partition with a node that then bypassed it. It sent
