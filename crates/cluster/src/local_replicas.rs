@@ -226,7 +226,7 @@ fn bequeath<D: Disk>(
         if election.replica >= election.first_new {
             // The leader starts empty or with salvaged records. It shares no entry with this log,
             // which may have records that it lacks.
-            shard.preserve_sealed(group);
+            shard.preserve(group);
             return None;
         }
         let heir = partition.replicas.iter().find(|candidate| {
@@ -373,7 +373,7 @@ pub fn drop_removed<D: Disk>(
     }
     for group in replaced {
         // The node has forgotten whether the first removal was to keep the files.
-        shard.preserve_sealed(group);
+        shard.preserve(group);
         shard.remove(group);
     }
     for group in gone {

@@ -276,8 +276,6 @@ pub(crate) struct Replica<D: Disk> {
     pub(crate) salvage: SalvageStep,
     /// Its files stay when it is removed.
     pub(crate) is_preserved: bool,
-    /// See [`crate::Shard::preserve_sealed`].
-    pub(crate) needs_seal: bool,
     /// Segments have left its log, and their files wait for a checkpoint.
     pub(crate) has_obsolete_files: bool,
     /// Its last retention has failed, as it does without room for a new segment.
@@ -345,7 +343,6 @@ impl<D: Disk> Replica<D> {
             inheritance: Inheritance::default(),
             salvage: SalvageStep::Due(Tick(0)),
             is_preserved: false,
-            needs_seal: false,
             has_obsolete_files: false,
             has_failed_retention: false,
             has_successor: false,

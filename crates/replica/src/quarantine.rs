@@ -49,16 +49,13 @@ impl<D: Disk> Shard<D> {
         replica.has_diverged = true;
         let dir = replica.dir.clone();
         self.set_heir(group, None);
-        self.preserve_sealed(group);
+        self.preserve(group);
         Some(dir)
     }
 
-    /// As [`Self::preserve`], and makes the files durable and readable without the manifest.
+    /// An alias of [`Self::preserve`].
     pub fn preserve_sealed(&mut self, group: GroupId) {
         self.preserve(group);
-        if let Some(replica) = self.replicas.get_mut(&group) {
-            replica.needs_seal = true;
-        }
     }
 
     /// Whether Raft must not have a message, because it would discard records that are to be kept.

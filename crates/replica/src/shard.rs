@@ -296,9 +296,7 @@ impl<D: Disk> Shard<D> {
 
         if replica.is_preserved && replica.log.size_bytes() > 0 {
             let path = self.config.dir.join(&replica.dir);
-            if replica.needs_seal
-                && let Err(error) = seal(&self.disk, &path, &mut replica.log)
-            {
+            if let Err(error) = seal(&self.disk, &path, &mut replica.log) {
                 let warning = format!("cannot sync {}: {error}", path.display());
                 self.effects.push(Effect::Warning(warning));
             }

@@ -202,7 +202,7 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Keeps a replica's files when it is removed.
+    /// Keeps a replica's files when it is removed, durable and readable without the manifest.
     pub fn preserve(&mut self, group: GroupId) {
         if let Some(replica) = self.replicas.get_mut(&group) {
             replica.is_preserved = true;

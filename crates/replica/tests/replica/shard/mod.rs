@@ -412,6 +412,28 @@ fn name_of_a_removed_partition_can_be_reused() {
 }
 
 #[test]
+fn preserved_folder_survives_a_power_loss_after_the_journal_has_released_it() {
+    for seed in 0..20 {
+        let mut node = Node::new(SimDisk::new(seed));
+        let group = node.add("orders");
+        for value in ["a", "b", "c"] {
+            node.append(group, batch(&[value]));
+            node.settle();
+        }
+        node.shard.preserve(group);
+        node.shard.remove(group);
+        node.shard.start_checkpoint();
+        node.settle();
+
+        node.disk.crash(seed);
+        let node = Node::new(node.disk.clone());
+        let partition = spec("orders").topic_partition();
+        let found = node.shard.remains(partition, "orders", None).scan();
+        assert_eq!(found.unwrap().map(|it| it.readable.kept()), Some(3));
+    }
+}
+
+#[test]
 fn many_removed_logs_are_renamed_over_several_checkpoints() {
     let mut node = Node::new(SimDisk::new(1));
     let add = |number| {
