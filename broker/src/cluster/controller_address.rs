@@ -1,5 +1,6 @@
 //! Finds a controller that neither the settings nor the local metadata log name. A node that has
-//! joined through another member cannot receive that log until it can respond to the controller.
+//! joined through another member cannot receive that log until it can respond to the controller. A
+//! restored node must also find the nodes that joined after its backup and await its report.
 
 use std::rc::Rc;
 
@@ -13,7 +14,15 @@ use super::Cluster;
 use crate::limits::MAINTENANCE_INTERVAL;
 use crate::peers::subjects;
 
-/// It has no addresses if the responder knows no controller, or is the controller.
+/// Release 0.5.0 ignores it, and responds with the controller.
+#[derive(Clone, PartialEq, prost::Message)]
+struct AddressRequest {
+    /// The node that is wanted instead of the controller.
+    #[prost(int32, optional, tag = "1")]
+    node: Option<i32>,
+}
+
+/// It has no addresses if the responder does not know that node, or is that node.
 #[derive(Clone, PartialEq, prost::Message)]
 struct ControllerAddress {
     #[prost(int32, tag = "1")]
@@ -26,10 +35,11 @@ pub(super) fn listen(cluster: &Rc<Cluster>) {
     let weak = Rc::downgrade(cluster);
     cluster
         .peers
-        .on_request(subjects::CONTROLLER_ADDRESS, move |caller, _| {
+        .on_request(subjects::CONTROLLER_ADDRESS, move |caller, request| {
             let cluster = weak.upgrade().filter(|_| caller.is_member);
             let known = cluster.and_then(|cluster| {
-                let node = cluster.controller()?;
+                let wanted = message::read::<AddressRequest>(request)?.node;
+                let node = wanted.map(BrokerId).or_else(|| cluster.controller())?;
                 let addresses = cluster.peers.stored_addresses().remove(&node)?;
                 Some(ControllerAddress {
                     node: node.0,
@@ -40,7 +50,7 @@ pub(super) fn listen(cluster: &Rc<Cluster>) {
         });
 }
 
-/// Asks the connected nodes for the controller, until this node's metadata is current.
+/// Asks the connected nodes for the missing addresses, until this node's metadata is current.
 pub(super) async fn find_controller(cluster: Rc<Cluster>) {
     let peers = &cluster.peers;
     loop {
@@ -48,26 +58,37 @@ pub(super) async fn find_controller(cluster: Rc<Cluster>) {
         if cluster.follower.borrow().is_current() {
             return;
         }
-        for node in peers
-            .stored_addresses()
-            .into_keys()
-            .filter(|&node| peers.is_up(node))
-        {
-            let request = peers.request(
-                node,
-                subjects::CONTROLLER_ADDRESS,
-                Bytes::new(),
-                MAINTENANCE_INTERVAL,
-            );
-            if let Some(found) = request
-                .await
-                .ok()
-                .and_then(message::read::<ControllerAddress>)
-                && !found.addresses.is_empty()
-                && !cluster.peer_ids.borrow().contains(&BrokerId(found.node))
-            {
-                peers.locate(BrokerId(found.node), Vec::new(), found.addresses);
+        let recipients = cluster.statuses().into_iter().map(|(node, _)| node);
+        let unreached = Vec::from_iter(recipients.filter(|&node| !peers.is_up(node)));
+        for responder in peers.stored_addresses().into_keys() {
+            locate(&cluster, responder, None).await;
+            for &node in &unreached {
+                locate(&cluster, responder, Some(node)).await;
             }
         }
+    }
+}
+
+/// Dials a node, or the controller, at the addresses that `responder` has, unless they are known.
+async fn locate(cluster: &Cluster, responder: BrokerId, wanted: Option<BrokerId>) {
+    let is_known = |node| cluster.peer_ids.borrow().contains(&node);
+    if !cluster.peers.is_up(responder) || wanted.is_some_and(is_known) {
+        return;
+    }
+    let request = AddressRequest {
+        node: wanted.map(|node| node.0),
+    };
+    let response = cluster.peers.request(
+        responder,
+        subjects::CONTROLLER_ADDRESS,
+        Bytes::from(request.encode_to_vec()),
+        MAINTENANCE_INTERVAL,
+    );
+    let response = response.await.ok();
+    if let Some(ControllerAddress { node, addresses }) = response.and_then(message::read)
+        && !addresses.is_empty()
+        && !is_known(BrokerId(node))
+    {
+        cluster.peers.locate(BrokerId(node), Vec::new(), addresses);
     }
 }

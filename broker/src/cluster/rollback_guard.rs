@@ -139,10 +139,13 @@ impl Cluster {
         written.is_ok()
     }
 
+    pub(super) fn statuses(&self) -> Vec<(BrokerId, Status)> {
+        self.with_recovery(|recovery| self.partitions.with_shard(|shard| recovery.statuses(shard)))
+            .unwrap_or_default()
+    }
+
     pub(super) fn send_statuses(&self) {
-        let statuses = self
-            .with_recovery(|recovery| self.partitions.with_shard(|shard| recovery.statuses(shard)));
-        for (node, mut status) in statuses.unwrap_or_default() {
+        for (node, mut status) in self.statuses() {
             status.is_starting = self.lifecycle.phase().is_starting();
             self.peers.notify(
                 node,

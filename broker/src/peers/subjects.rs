@@ -86,7 +86,7 @@ subjects! {
     REMAINS = 70;
     /// Fetches batches of those remains: a `LendRequest` and a `LendResponse`.
     LEND = 71;
-    /// Requests the `ControllerAddress` that a node knows. The request is empty.
+    /// Requests the `ControllerAddress` that a node knows, with an `AddressRequest`.
     CONTROLLER_ADDRESS = 72;
     /// Reserves an id for a node that joins without one: a `NodeIdRequest` and a `NodeIdResponse`.
     NODE_ID = 73;

@@ -11,6 +11,7 @@ use crate::harness::{Broker, eventually};
 use crate::lost_nodes::{await_serving, output};
 use crate::moves::{await_replicas, create_on};
 use crate::moving_clock::moving_clock;
+use crate::old_data::snapshots::grow_metadata_log;
 use crate::rollback::{Medium, restore, snapshot, start_no_wait, stop};
 use crate::trio::{BROKER, COMBINED, CONTROLLER, TestCluster, free_port};
 
@@ -132,6 +133,42 @@ fn a_bypassed_node_quarantines_its_records() {
 #[test]
 fn a_node_whose_join_the_backups_lack_quarantines_its_records() {
     assert_keeps_both_histories(bypassed(true));
+}
+
+/// The restored node postpones the metadata's snapshot until it has reported to node 4, whose address
+/// is only in that snapshot.
+#[test]
+fn a_restored_node_catches_up_after_a_newer_node_has_bypassed_it() {
+    let roles = [COMBINED, COMBINED, COMBINED, BROKER];
+    let mut nodes =
+        TestCluster::with_roles(&roles, "controller.quorum.voters", |id| format!("{id}@"));
+    nodes.start_some(&[0, 1, 2]);
+    stop(&mut nodes, 2);
+    let backup = snapshot(&nodes.settings[2].0, Medium::Files);
+    nodes.start_missing();
+    create_on(&nodes, "t", &[1, 3, 4]);
+    produce(&nodes, "old");
+    await_replicas(&nodes, &[1, 3, 4]);
+    grow_metadata_log(nodes.node(0));
+    assert!(eventually(|| nodes.any_logged("starts with the snapshot")));
+
+    nodes.kill(2);
+    nodes.kill(3);
+    nodes.start_one(3);
+    produce(&nodes, "new");
+    restore(backup);
+
+    // Node 4 has to be heard before the controller.
+    (0..2).for_each(|node| nodes.node(node).signal("STOP"));
+    let connections = |nodes: &TestCluster| nodes.node(3).log().matches("3 is connected").count();
+    let before = connections(&nodes);
+    start_no_wait(&mut nodes, 2);
+    assert!(eventually(|| connections(&nodes) > before));
+    std::thread::sleep(std::time::Duration::from_millis(500));
+    (0..2).for_each(|node| nodes.node(node).signal("CONT"));
+    await_serving(&nodes);
+    await_replicas(&nodes, &[1, 3, 4]);
+    assert_eq!(nodes.records(), ["old", "new"]);
 }
 
 #[test]

@@ -15,6 +15,6 @@ mod growth;
 mod objects;
 mod opening;
 mod repair;
-mod snapshots;
+pub(crate) mod snapshots;
 
 pub(crate) use self::fixture::*;

@@ -5,7 +5,7 @@ use crate::harness::{Broker, eventually};
 use crate::trio::TestCluster;
 
 /// Writes enough records to the metadata log for a snapshot.
-pub(super) fn grow_metadata_log(broker: &Broker) {
+pub(crate) fn grow_metadata_log(broker: &Broker) {
     for round in 0..7 {
         let names: Vec<_> = (0..100).map(|n| format!("{round}-{n:0200}")).collect();
         for verb in ["create", "delete"] {
