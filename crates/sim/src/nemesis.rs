@@ -379,6 +379,7 @@ impl World {
         self.note_caught_up_replicas(id);
         if crash == Crash::PowerLoss || self.node(id).disk().is_off() {
             self.caches.note_loss(id, now);
+            self.note_gaps_of_discarded_logs(id);
         }
         self.node(id).crash(crash);
         self.node(id).is_start_scheduled = true;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_model::{BrokerId, LeaderEpoch, LogIndex, Term, TopicPartition};
+use thalweg_replica::Conflicts;
 
 use crate::node::{Crash, ReplicaStates, SimNode};
 use crate::violation::Violation;
@@ -63,6 +64,9 @@ impl World {
             self.crash_and_restart(id, Crash::Kill);
         }
         self.trace.note(now, || format!("{id} is backed up"));
+        if self.node(id).is_up() {
+            self.note_gaps_of_discarded_logs(id);
+        }
         self.node(id).back_up();
 
         if let Some(&other) = self.random.pick(all).filter(|&&other| other != id) {
@@ -169,7 +173,8 @@ impl World {
 
         // The restore may be long ago, because another node's backup can prove it again.
         let mut others = self.nodes.iter().filter(|node| node.id != id);
-        let is_bypassed = others.any(|it| it.was_restored() && it.has_bypassed(id));
+        let is_bypassed = shard.conflicts() == Conflicts::Keep
+            && others.any(|it| it.was_restored() && it.has_bypassed(id));
         let has_diverged = shard
             .diverged()
             .filter_map(|group| shard.partition_of(group))

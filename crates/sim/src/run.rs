@@ -76,7 +76,7 @@ pub struct Outcome {
 /// Runs a seed. In every fifth one, every other node sends the messages of release 0.4.0.
 #[must_use]
 pub fn run(plan: Plan) -> Outcome {
-    run_mixed(plan, serves_only_from_leaders(plan.seed))
+    run_with_pacing(plan, false, serves_only_from_leaders(plan.seed))
 }
 
 /// Runs a seed like [`run`], but always on nodes that announce each commit within 10 ms, as they do
@@ -84,7 +84,7 @@ pub fn run(plan: Plan) -> Outcome {
 #[doc(hidden)]
 #[must_use]
 pub fn run_with_follower_reads(plan: Plan) -> Outcome {
-    run_mixed(plan, false)
+    run_with_pacing(plan, false, false)
 }
 
 /// Whether a seed's nodes have no replica selector, which holds for half of all seeds.
@@ -92,24 +92,16 @@ pub(crate) fn serves_only_from_leaders(seed: u64) -> bool {
     seed % 4 < 2
 }
 
-fn run_mixed(plan: Plan, only_from_leaders: bool) -> Outcome {
-    let is_eager = |node: &BrokerId| plan.seed.is_multiple_of(5) && node.0 % 2 == 1;
-    run_with_pacing(plan, is_eager, only_from_leaders)
-}
-
 /// Runs a seed in which all nodes send the messages of release 0.4.0. Each message takes random
 /// numbers, so only this repeats the runs in which the seeds of tests have found their bugs.
 #[doc(hidden)]
 #[must_use]
 pub fn run_eagerly(plan: Plan) -> Outcome {
-    run_with_pacing(plan, |_| true, false)
+    run_with_pacing(plan, true, false)
 }
 
-fn run_with_pacing(
-    plan: Plan,
-    is_eager: impl Fn(&BrokerId) -> bool,
-    only_from_leaders: bool,
-) -> Outcome {
+fn run_with_pacing(plan: Plan, are_all_eager: bool, only_from_leaders: bool) -> Outcome {
+    let is_eager = |id: &BrokerId| are_all_eager || plan.seed.is_multiple_of(5) && id.0 % 2 == 1;
     let mut random = Random::new(plan.seed);
     let mut swarm = Swarm::draw(&mut random.split(), plan.nodes, plan.workload);
     swarm.vary_thresholds(plan.seed);

@@ -163,10 +163,9 @@ impl World {
                 .replicas
                 .iter()
                 .find(|candidate| candidate.id == elected.replica);
-            // A log that an earlier election has discarded is no longer synced, and may be salvaged.
             if elected.replica >= elected.first_new
                 && let Some(winner) = replica
-                && (before.is_some() || self.node(winner.broker).unreplayed.contains(&partition))
+                && self.node(winner.broker).with_gaps.contains(&partition)
             {
                 self.oracle
                     .allow_gaps_before(partition, LeaderEpoch::from(elected.term));
@@ -190,6 +189,13 @@ impl World {
             *since = now;
             all.push(contents);
         }
+    }
+
+    /// Notes that a node or its backup loses unsynced writes. A log that an election has discarded
+    /// is not synced before its deletion, and the next election may salvage it.
+    pub(crate) fn note_gaps_of_discarded_logs(&mut self, id: BrokerId) {
+        let node = &mut self.nodes[Self::index(id)];
+        node.with_gaps.extend(self.elections.last.keys());
     }
 
     /// The suspended partitions whose elected replica is on this node.

@@ -613,7 +613,7 @@ fn node_that_an_old_backup_makes_bypassed_is_given_up() {
 /// that node no report, so it postponed the snapshot of the metadata for ever.
 #[test]
 fn restored_node_reports_to_a_node_that_it_does_not_know() {
-    let events = ["# is restored", "# notes: __cluster_metadata-0"];
+    let events = ["# is restored", "# notes: reports to the unlinked node"];
     production(4)
         .saving_messages()
         .reach(&[790_007_874], &events);

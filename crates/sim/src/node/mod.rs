@@ -45,6 +45,7 @@ use self::history_file::PendingSave;
 pub(crate) use self::history_file::SaveFaults;
 pub(crate) use self::numbers::Numbers;
 use self::recovery::RecoveryDriver;
+use self::trust::Contacts;
 use crate::Random;
 use crate::bucket::{BucketRequest, RemoteFetch};
 use crate::catalog::Catalog;
@@ -150,8 +151,9 @@ pub(crate) struct SimNode {
     flipped: Flipped,
     /// A bit of the journal has flipped since the node last ran.
     has_flipped_journal: bool,
-    /// The partitions whose replicas could not be opened after that. Their folders may have gaps.
-    pub(crate) unreplayed: Vec<TopicPartition>,
+    /// The partitions of which it may have a folder with gaps, because the journal no longer protects
+    /// that folder's unsynced writes. Such folders can stay as long as the disk.
+    pub(crate) with_gaps: BTreeSet<TopicPartition>,
     disk: SimDisk,
     backup: Option<Backup>,
     /// The state of its replicas when it last went down.
@@ -175,7 +177,7 @@ pub(crate) struct SimNode {
     /// restored.
     trusted_before: BTreeMap<TopicPartition, BTreeSet<BrokerId>>,
     /// See [`Self::has_bypassed`]; for earlier incarnations, also before a restore.
-    contacts_before: BTreeSet<BTreeSet<BrokerId>>,
+    contacts_before: Contacts,
     /// The part of [`Self::bulk_bytes`] from earlier incarnations.
     bulk_bytes_before: u64,
     running: Option<Running>,
@@ -222,7 +224,7 @@ impl SimNode {
             clock_offset_ms: later_ms + ahead - i64::try_from(offset).unwrap_or(0),
             clock_per_mille: (1000 - drift + random.below(2 * drift + 1)) * swarm.clock_speedup,
             trusted_before: BTreeMap::new(),
-            contacts_before: BTreeSet::new(),
+            contacts_before: Contacts::default(),
             profile: (swarm.operators > 0).then(|| NodeProfile {
                 directory: random_uuid(&mut random),
                 cluster: None,
@@ -253,7 +255,7 @@ impl SimNode {
             may_start_damaged: false,
             flipped: Flipped::new(),
             has_flipped_journal: false,
-            unreplayed: Vec::new(),
+            with_gaps: BTreeSet::new(),
             backup: None,
             last_replica_states: ReplicaStates::default(),
             disk: SimDisk::new(random.roll()),
@@ -329,7 +331,7 @@ impl SimNode {
         }
 
         if self.has_flipped_journal {
-            self.unreplayed
+            self.with_gaps
                 .extend(shard.damaged().map(|damaged| damaged.partition));
         }
         self.incarnation += 1;
@@ -577,7 +579,7 @@ impl SimNode {
         self.disk = SimDisk::new(self.random.roll());
         self.backup = None;
         self.flipped.clear();
-        self.unreplayed.clear();
+        self.with_gaps.clear();
         self.has_flipped_journal = false;
         if let Some(profile) = &mut self.profile {
             profile.directory = random_uuid(&mut self.random);

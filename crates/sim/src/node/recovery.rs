@@ -8,6 +8,7 @@ use thalweg_cluster::node_recovery::{Action, Event, NodeStart, Notice, Recovery}
 use thalweg_model::{BrokerId, Now, Term, Tick, TopicPartition, Uuid};
 
 use super::membership::RequestKind;
+use super::trust::Contacts;
 use super::{Output, Running, SimNode};
 use crate::control_message::ControlMessage;
 
@@ -22,8 +23,7 @@ pub(super) struct RecoveryDriver {
     pub(super) reached: BTreeSet<BrokerId>,
     /// See [`SimNode::trusted_after`]; with the term of the last entry at that moment.
     pub(super) trusted: BTreeMap<TopicPartition, (BTreeSet<BrokerId>, Option<Term>)>,
-    /// For each of those votes, the reached nodes that were still live.
-    pub(super) contacts: BTreeSet<BTreeSet<BrokerId>>,
+    pub(super) contacts: Contacts,
     /// A witness has proven a rollback to this process.
     pub(super) has_proof: bool,
 }
@@ -72,7 +72,7 @@ impl Running {
             review_due: now.tick,
             reached: BTreeSet::new(),
             trusted: BTreeMap::new(),
-            contacts: BTreeSet::new(),
+            contacts: Contacts::default(),
             has_proof: false,
         });
     }
@@ -104,6 +104,10 @@ impl Running {
             }
             Action::SendStatuses => {
                 for (to, status) in driver.machine.statuses(&self.shard) {
+                    if !self.shard.linked_nodes().any(|node| node == to) {
+                        let text = format!("reports to the unlinked node {to}");
+                        self.outputs.push(Output::Notice(text));
+                    }
                     let message = ControlMessage::Status(status);
                     self.outputs.push(Output::Control { to, message });
                 }

@@ -9,6 +9,22 @@ use thalweg_model::{BrokerId, TopicPartition};
 
 use super::{Running, SimNode};
 
+/// The nodes that were in contact at each of some votes without a complete survey. It is `None` before
+/// the first one.
+#[derive(Debug, Default)]
+pub(super) struct Contacts(Option<BTreeSet<BrokerId>>);
+
+impl Contacts {
+    fn add_vote(&mut self, present: &BTreeSet<BrokerId>) {
+        let always = self.0.get_or_insert_with(|| present.clone());
+        always.retain(|node| present.contains(node));
+    }
+
+    fn has_missed(&self, node: BrokerId) -> bool {
+        self.0.as_ref().is_some_and(|it| !it.contains(&node))
+    }
+}
+
 impl SimNode {
     /// The nodes that this node had reached when it let a replica vote, assuming that the replica
     /// was not rolled back. `None` if it made no such assumption.
@@ -25,9 +41,8 @@ impl SimNode {
     /// bypassed node keeps the conflicts of all its replicas, and its backups remember that.
     pub(crate) fn has_bypassed(&self, node: BrokerId) -> bool {
         let driver = self.running.as_ref().and_then(|it| it.recovery.as_ref());
-        let current = driver.into_iter().flat_map(|it| &it.contacts);
-        let mut votes = current.chain(&self.contacts_before);
-        votes.any(|it| !it.contains(&node))
+        self.contacts_before.has_missed(node)
+            || driver.is_some_and(|it| it.contacts.has_missed(node))
     }
 
     pub(crate) fn was_restored(&self) -> bool {
@@ -68,7 +83,9 @@ impl SimNode {
             }
         }
         // The history file names the bypassed nodes, whatever the replica has stored.
-        self.contacts_before.extend(driver.contacts.clone());
+        if let Some(present) = &driver.contacts.0 {
+            self.contacts_before.add_vote(present);
+        }
     }
 }
 
@@ -83,7 +100,7 @@ impl Running {
             && let Some(end) = metadata.and_then(|(group, _)| self.shard.log_end(group))
             && end.voters == [end.replica]
         {
-            driver.contacts.insert(BTreeSet::new());
+            driver.contacts.add_vote(&BTreeSet::new());
         }
         for group in driver.machine.guard().trusted() {
             if let Some(partition) = self.shard.partition_of(group)
@@ -91,9 +108,10 @@ impl Running {
             {
                 let last_term = self.shard.log_end(group).map(|end| end.last.0);
                 entry.insert((driver.reached.clone(), last_term));
+                // After a proven rollback, the guard also bypasses a node that has gone silent again.
                 let mut live = driver.reached.clone();
                 live.retain(|&node| self.shard.is_node_live(node));
-                driver.contacts.insert(live);
+                driver.contacts.add_vote(&live);
             }
         }
     }
