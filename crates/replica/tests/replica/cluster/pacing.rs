@@ -26,16 +26,20 @@ fn high_watermarks(cluster: &Cluster, group: GroupId) -> Vec<u64> {
     gauges.map(|gauges| gauges.high_watermark).collect()
 }
 
-/// The messages for 100 records at this interval, which all nodes must commit in one leader epoch.
-fn messages_of_records(eager_nodes: &[usize], interval_ms: u64) -> usize {
-    let (mut cluster, group) = idle_partition(eager_nodes);
+/// The messages for 100 records at this interval. All nodes must commit them in one leader epoch,
+/// at most `delay_ms` after the last interval.
+fn messages_until_commit(
+    (mut cluster, group): (Cluster, GroupId),
+    interval_ms: u64,
+    delay_ms: u64,
+) -> usize {
     let epoch = cluster.nodes[0].shard.leader_epoch(group);
     let before = messages(&cluster);
     for _ in 0..100 {
         cluster.append(0, group, "value");
         cluster.run(interval_ms);
     }
-    cluster.run(20);
+    cluster.run(delay_ms);
     assert_eq!(high_watermarks(&cluster, group), [100; 3]);
     assert_eq!(cluster.nodes[0].shard.leader_epoch(group), epoch);
     assert_eq!(cluster.nodes[0].shard.in_sync(group).unwrap().len(), 3);
@@ -51,9 +55,10 @@ fn record_needs_fewer_messages_at_every_rate() {
         (5, 468, 536, 816),
     ];
     for (interval_ms, sparing, mixed, eager) in rates {
-        assert_eq!(messages_of_records(&[0, 1, 2], interval_ms), eager);
-        assert_eq!(messages_of_records(&[], interval_ms), sparing);
-        assert_eq!(messages_of_records(&[1, 2], interval_ms), mixed);
+        let count = |eager| messages_until_commit(idle_partition(eager), interval_ms, 20);
+        assert_eq!(count(&[0, 1, 2]), eager);
+        assert_eq!(count(&[]), sparing);
+        assert_eq!(count(&[1, 2]), mixed);
     }
 }
 
@@ -77,15 +82,7 @@ fn partition_without_follower_reads(eager_nodes: &[usize]) -> (Cluster, GroupId)
 #[test]
 fn steady_appends_carry_the_commit_index_without_follower_reads() {
     let counts = [1_000, 50, 5].map(|interval_ms| {
-        let (mut cluster, group) = partition_without_follower_reads(&[]);
-        let before = messages(&cluster);
-        for _ in 0..100 {
-            cluster.append(0, group, "value");
-            cluster.run(interval_ms);
-        }
-        cluster.run(211);
-        assert_eq!(high_watermarks(&cluster, group), [100; 3]);
-        messages(&cluster) - before
+        messages_until_commit(partition_without_follower_reads(&[]), interval_ms, 211)
     });
     // Of steady appends, only the first and the last are followed by notices.
     assert_eq!(counts, [600, 404, 404]);
