@@ -1,7 +1,7 @@
 //! The parts of a Debezium topic that no single value shows: tombstones, which are all that
 //! compaction leaves of a deletion, and the events of a second table.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use flow_format::change_event::{SourceTable, SourceTables, TOMBSTONE_SOURCE};
 use flow_format::{Decoder, Fault, Format, Outcome, RecordError};
@@ -13,9 +13,10 @@ use thalweg_client::{Fetched, TopicPartition, murmur2};
 use thalweg_model::batch::Record;
 
 use super::decoder::{Decoded, Entry, RecordDecoder, metadata_value};
+use super::former_keys::FormerKeys;
 use super::layout::{Layout, Metadata};
 use super::rows::for_each_batch;
-use crate::reconcile::{is_same_table, key_columns};
+use crate::reconcile::is_same_table;
 
 pub(super) const UNUSABLE_TOMBSTONE: &str = "a tombstone follows no deletion, so compaction may have removed \
     one; to apply it, the topic must have one table, whose PRIMARY KEY is in the record's key";
@@ -223,9 +224,6 @@ pub struct Changes {
     pub rows: Vec<Row>,
 }
 
-/// A reader follows at most this many former keys. One that is never deleted is proof enough.
-const FORMER_KEYS_MAX: usize = 100_000;
-
 /// A reader fails at once if more rows than this are bad at the same time.
 const BAD_ROWS_MAX: usize = 100_000;
 
@@ -241,9 +239,7 @@ pub struct ChangeReader {
     decoder: RecordDecoder,
     keys: RecordDecoder,
     events: ChangeEvents,
-    key_names: Vec<String>,
-    /// The hashes of the record keys of some current rows that lack a column of the table's key.
-    former_keys: BTreeSet<u32>,
+    former_keys: FormerKeys,
     /// The rows that a later record may still correct.
     bad_rows: Option<BadRows>,
 }
@@ -259,13 +255,7 @@ impl ChangeReader {
                 reads_all: true,
                 ..ChangeEvents::new(&layout).ok_or("the format is not one of Debezium's")?
             },
-            key_names: Vec::from_iter(
-                table
-                    .primary_key
-                    .iter()
-                    .map(|at| table.columns[*at].name.clone()),
-            ),
-            former_keys: BTreeSet::new(),
+            former_keys: FormerKeys::new(table),
             bad_rows: None,
         })
     }
@@ -274,7 +264,7 @@ impl ChangeReader {
     /// caller has to [check](Self::check_rows) for bad rows at the end.
     #[doc(hidden)]
     pub fn awaiting_corrections(mut self) -> Self {
-        if !self.key_names.is_empty() {
+        if !self.events.primary_key.is_empty() {
             self.bad_rows = Some(BTreeMap::new());
             self.decoder.go_by_key();
         }
@@ -336,38 +326,7 @@ impl ChangeReader {
     /// The answer does not hold after a `TRUNCATE` of several partitions.
     #[doc(hidden)]
     pub fn has_rows_of_former_key(&self) -> bool {
-        !self.former_keys.is_empty()
-    }
-
-    fn note_former_keys(&mut self, entries: &[Entry<'_>], decoded: &Decoded) {
-        let lacks_key = |row: &Row| {
-            row.kind.adds()
-                && self
-                    .events
-                    .primary_key
-                    .iter()
-                    .any(|at| row.values[*at].is_null())
-        };
-        if self.former_keys.is_empty() && !decoded.rows.iter().any(lacks_key) {
-            return;
-        }
-        for (record, _) in entries {
-            let offset = record.offset.value();
-            if decoded.truncations.contains(&offset) {
-                self.former_keys.clear();
-            } else if let Some(key) = record.key {
-                let [start, end] =
-                    [offset, offset + 1].map(|it| decoded.offsets.partition_point(|at| *at < it));
-                if !decoded.rows[start..end].iter().any(lacks_key) {
-                    self.former_keys.remove(&murmur2(key));
-                } else if self.former_keys.len() < FORMER_KEYS_MAX
-                    && key_columns(key)
-                        .is_some_and(|own| self.key_names.iter().any(|it| !own.contains(it)))
-                {
-                    self.former_keys.insert(murmur2(key));
-                }
-            }
-        }
+        self.former_keys.are_found()
     }
 
     /// Reads the next records of a partition.
@@ -387,7 +346,7 @@ impl ChangeReader {
                     return Err(format!("{partition}, offset {offset}: {cause}").into());
                 }
             }
-            self.note_former_keys(&entries, &decoded);
+            self.former_keys.note(&entries, &decoded);
             if decoded.drop_truncated_rows() {
                 let mut places = entries
                     .iter()

@@ -6,12 +6,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use flow_connector_api::table::{CommitNumbers, Cut, Transactional};
-use flow_state::{Result, clock};
+use flow_state::{Error, Result, clock};
 use thalweg_client::tables::{DEFINITION, STATE};
 use thalweg_client::{Client, OffsetAt};
 
 use super::current_rows::CurrentRows;
 use super::decoder::{Decoded, Entry};
+use super::newest_rows;
 use super::partition::Partition;
 use super::rounds::Rounds;
 use super::scan::Bound;
@@ -125,6 +126,50 @@ impl KafkaSource {
         self.current_rows = Some(CurrentRows::search(Rc::clone(&self.table), &extents));
     }
 
+    /// Stops a backfill before it merges rows that lack a column of the table's key. The topic's present
+    /// end decides, as for a query, so the job passes rows that the source has deleted or read again.
+    pub(super) fn check_former_keys(
+        &mut self,
+        index: usize,
+        entries: &[Entry<'_>],
+        decoded: &Decoded,
+    ) -> Result<()> {
+        let (table, own) = (&self.table, &self.partitions[index]);
+        let last = self.current_rows.as_ref().zip(entries.last());
+        if !table.goes_by_key()
+            || own.notes.backfill_until.is_none()
+            || last.is_some_and(|(current, entry)| current.is_truncated(index, &entry.0))
+        {
+            return Ok(());
+        }
+        if let Some(keys) = &mut self.former_keys {
+            keys.note(entries, decoded);
+        }
+        let Some(keys) = self.former_keys.take_if(|it| it.are_found()) else {
+            return Ok(());
+        };
+
+        // Asked first, so that the reading has all the deletions of a writer that is complete.
+        let (topic, context) = (&own.split.partition.topic, &table.context);
+        let request = is_incomplete(&table.client, topic, &context.job);
+        let may_be_deleted = context.runtime.block_on(request)?;
+        let partitions = Vec::from_iter(self.partitions.iter().map(|it| &it.split.partition));
+        if !keys.are_current(table, &partitions)? {
+            return Ok(());
+        }
+        let cause = format!("rows in topic '{topic}' lack a column of its table's key");
+        // A replay that has failed is not repeated, but one that was interrupted is.
+        Err(if may_be_deleted {
+            Error::Interrupted(format!("{cause}, and its source is still reading tables"))
+        } else {
+            format!(
+                "{cause}, which may have been renamed; start its `postgres-source` or `mysql-source` with --reset, \
+                 or capture the table into a new topic"
+            )
+            .into()
+        })
+    }
+
     /// Notes whether these records, if one of our database sources wrote them, leave the results
     /// incomplete.
     pub(super) fn note_captured(&mut self, index: usize, entries: &[Entry<'_>], decoded: &Decoded) {
@@ -140,18 +185,26 @@ impl KafkaSource {
 
     /// Compares the planned source types with those of the stored definition, which records do not
     /// show. A source stores a definition before it commits records of it. The worker follows the same
-    /// definition, so no old record can leave a view that has followed with a notice.
+    /// definition, so no old record can leave a view that has followed with a notice. Without one, both
+    /// go by the topic's newest row. A job that has noted none since its start reads that row again,
+    /// unless a definition has its columns and its key.
     pub(super) fn check_source_types(&mut self, planned: &[(String, String)]) -> Result<()> {
         let table = &self.table;
+        let may_recall =
+            self.used_columns.lacks_row() && self.any(|it| it.notes.last_commit.is_some());
         if table.wants_current_rows.get()
-            && self.used_columns.needs_definition()
+            && (may_recall || self.used_columns.needs_definition())
             && let Some(topic) = table.scan.topics.single()
         {
             let request = table.client.table_entries(Some(topic));
             let entries = table.context.runtime.block_on(request)?;
             let definition = entries.get(topic).and_then(|it| it.get(DEFINITION));
-            self.used_columns
-                .compare_source_types(planned, definition.map(String::as_str));
+            let definition = definition.map(String::as_str);
+            if may_recall && self.used_columns.begin_recall(definition) {
+                let partitions = self.partitions.iter().map(|it| &it.split.partition);
+                newest_rows::recall(table, &Vec::from_iter(partitions), &mut self.used_columns)?;
+            }
+            self.used_columns.compare_source_types(planned, definition);
         }
         Ok(())
     }

@@ -27,6 +27,7 @@ use super::KafkaTable;
 use super::change_events::{CAPTURE_AGAIN, ChangeEvents, EventNotes};
 use super::current_rows::CurrentRows;
 use super::decoder::{Decoded, Entry, RecordDecoder};
+use super::former_keys::FormerKeys;
 use super::old_rows::OldRowCheck;
 use super::partition::{CutNotes, Partition};
 use super::pieces::{self, Notes, corrupt};
@@ -106,6 +107,8 @@ pub(crate) struct KafkaSource {
     /// Whether the last read has ended before a bad record that a later one may correct.
     is_search_due: bool,
     pub(super) used_columns: UsedColumns,
+    /// Watches a backfill of change events, until the whole topic has been checked.
+    pub(super) former_keys: Option<FormerKeys>,
     pub(super) current_rows: Option<CurrentRows>,
     /// Whether the records are committed change events, as those of our database sources are.
     pub(super) may_have_stamps: bool,
@@ -215,6 +218,9 @@ impl KafkaSource {
             needs_old_rows: source.has_untracked_rows,
             is_search_due: false,
             used_columns: UsedColumns::new(source),
+            former_keys: change_events
+                .is_some()
+                .then(|| FormerKeys::new(&source.table)),
             current_rows: None,
             may_have_stamps: change_events.is_some() && scan.read_committed,
             snapshot_check_due: None,
@@ -479,6 +485,7 @@ impl KafkaSource {
                 self.is_search_due = true;
                 return Ok(Some(entries[0].0.offset.value()));
             }
+            self.check_former_keys(index, &entries, &decoded)?;
             self.note_captured(index, &entries, &decoded);
             if let Some(events) = &mut self.change_events {
                 events.complete(&partition, &entries, &mut decoded)?;

@@ -38,6 +38,8 @@ pub(super) struct UsedColumns {
     /// The timestamp of the newest row. Those of a database source never fall.
     newest_ms: i64,
     is_newest_altered: bool,
+    /// Whether it has been decided if the topic's newest row is read again.
+    has_begun_recall: bool,
     /// The names of the used columns of text.
     texts: Vec<String>,
     /// The newest row's header of source types, which is empty if it has none of them.
@@ -50,6 +52,11 @@ pub(super) struct UsedColumns {
 fn header<'a>(record: &Record<'a>, name: &str) -> Option<&'a [u8]> {
     let mut headers = record.headers;
     headers.find(|it| it.key == name.as_bytes())?.value
+}
+
+fn captured_table(definition: Option<&str>) -> Option<CapturedTable> {
+    let stored: Definition = serde_json::from_str(definition?).ok()?;
+    stored.captured.map(|it| it.0)
 }
 
 /// Whether a job that was planned for one source type is right for the other. It takes a `varchar`
@@ -90,6 +97,7 @@ impl UsedColumns {
             fitting_types: Vec::new(),
             newest_ms: i64::MIN,
             is_newest_altered: false,
+            has_begun_recall: false,
             texts,
             newest_source_types: None,
             has_other_source_types: false,
@@ -114,9 +122,8 @@ impl UsedColumns {
         planned: &[(String, String)],
         definition: Option<&str>,
     ) {
-        let stored = definition.and_then(|it| serde_json::from_str::<Definition>(it).ok());
-        let current = match stored.and_then(|it| it.captured) {
-            Some((table, _)) => Some(table.source_types),
+        let current = match captured_table(definition) {
+            Some(table) => Some(table.source_types),
             None => self
                 .newest_source_types
                 .as_deref()
@@ -131,6 +138,39 @@ impl UsedColumns {
                 !compares_alike(planned.as_ref(), now.as_ref())
             })
         });
+    }
+
+    /// Whether the job has seen no row since its start, and has yet to [look for one](Self::begin_recall).
+    pub(super) fn lacks_row(&self) -> bool {
+        self.are_derived && self.newest_ms == i64::MIN && !self.has_begun_recall
+    }
+
+    /// Returns whether the topic's newest row has to be [recalled](Self::recall). That row can be older
+    /// than a stored definition, so it does not count if the definition fits.
+    pub(super) fn begin_recall(&mut self, definition: Option<&str>) -> bool {
+        self.has_begun_recall = true;
+        captured_table(definition).is_none_or(|table| {
+            let now = fields_of_header(&parse_record(table.types.as_bytes()));
+            let is_kept = |old: &Field| {
+                now.iter()
+                    .any(|it| it.name == old.name && is_same_kind(&old.data_type, &it.data_type))
+            };
+            !self.fields.iter().all(|it| is_kept(&it.1))
+                || (!self.key.is_empty() && self.key != BTreeSet::from_iter(table.key))
+        })
+    }
+
+    /// Looks at a record that is read out of turn, and returns whether it has a new row.
+    pub(super) fn recall(&mut self, record: &Record<'_>) -> bool {
+        let Ok(row) = serde_json::from_slice::<Envelope>(record.value.unwrap_or_default()) else {
+            return false;
+        };
+        if record.timestamp.0 >= self.newest_ms {
+            let mut names = self.fields.iter().map(|it| &it.1.name);
+            let is_missing = names.any(|it| !row.after.contains_key(it));
+            self.note_newest(record, is_missing);
+        }
+        true
     }
 
     /// Looks at the last new row among some records of one of our database sources.
@@ -149,6 +189,11 @@ impl UsedColumns {
         let envelope = value.and_then(|it| serde_json::from_slice::<Envelope>(it).ok());
         let is_missing =
             envelope.is_some_and(|row| nulls.any(|it| !row.after.contains_key(&it.1.name)));
+        self.note_newest(record, is_missing);
+    }
+
+    /// `is_missing` says whether the row lacks a used column.
+    fn note_newest(&mut self, record: &Record<'_>, is_missing: bool) {
         self.newest_ms = record.timestamp.0;
         self.is_newest_altered = is_missing || (self.are_derived && self.is_redefined(record));
         if !self.texts.is_empty() {
@@ -181,6 +226,8 @@ mod tests {
     use flow_connector_api::table::declare;
     use flow_model::{Changelog, Need};
     use serde_json::json;
+    use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord};
+    use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 
     use super::*;
 
@@ -222,6 +269,64 @@ mod tests {
             columns.compare_source_types(&used_as(planned), Some(&definition.to_string()));
             assert_eq!(columns.are_outdated(), is_outdated, "{planned} {now}");
             assert_eq!(columns.needs_definition(), is_outdated, "{planned} {now}");
+        }
+    }
+
+    /// Recalls a record of one of our sources.
+    fn recall(columns: &mut UsedColumns, (ms, after): (i64, &str), types: [&str; 2]) -> bool {
+        let value = format!(r#"{{"after":{after}}}"#);
+        let [types, source_types] = types.map(|it| json!({"used": it}).to_string());
+        let mut writer = BatchBuilder::new(BatchOptions::default());
+        writer.push(&NewRecord {
+            timestamp: Timestamp(ms),
+            key: None,
+            value: Some(value.as_bytes()),
+            headers: &[
+                (TYPES_HEADER.as_bytes(), Some(types.as_bytes())),
+                (
+                    SOURCE_TYPES_HEADER.as_bytes(),
+                    Some(source_types.as_bytes()),
+                ),
+            ],
+        });
+        let batch = writer.finish().unwrap();
+        let batch = batch.assign(Offset::new(0), LeaderEpoch::ZERO);
+        let unpacked = batch.unpack().unwrap();
+        let record = unpacked.records().next().unwrap().unwrap();
+        columns.recall(&record)
+    }
+
+    #[test]
+    fn without_a_fitting_definition_a_restart_recalls_the_newest_row() {
+        const ROW: &str = r#"{"used":"a"}"#;
+        const PLANNED: [&str; 2] = ["string", "citext"];
+        for (after, types, is_outdated) in [
+            (ROW, PLANNED, false),
+            (ROW, ["string", "char(3)"], true),
+            (ROW, ["int", "citext"], true),
+            (r#"{"other":"a"}"#, PLANNED, true),
+        ] {
+            let mut columns = UsedColumns::new(&source());
+            assert!(columns.lacks_row() && columns.begin_recall(None));
+            assert!(!columns.lacks_row(), "the topic is searched once");
+            assert!(!recall(&mut columns, (3, "null"), PLANNED), "a deletion");
+            assert!(recall(&mut columns, (2, after), types));
+            assert!(recall(&mut columns, (1, ROW), PLANNED), "an older row");
+            columns.compare_source_types(&used_as("citext"), None);
+            assert_eq!(columns.are_outdated(), is_outdated, "{after} {types:?}");
+        }
+        for (types, key, recalls) in [
+            (r#"{"used":"string"}"#, "used", false),
+            (r#"{"used":"string","other":"int"}"#, "used", false),
+            (r#"{"used":"string","other":"int"}"#, "other", true),
+            (r#"{"used":"int"}"#, "used", true),
+            (r#"{"other":"string"}"#, "used", true),
+        ] {
+            let mut keyed = source();
+            keyed.table.primary_key = vec![0];
+            let definition = json!({"captured": [{"types": types, "key": [key]}, 1]}).to_string();
+            let found = UsedColumns::new(&keyed).begin_recall(Some(&definition));
+            assert_eq!(found, recalls, "{definition}");
         }
     }
 

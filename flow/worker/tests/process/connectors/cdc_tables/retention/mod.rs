@@ -333,14 +333,29 @@ fn rows_under_a_renamed_key_are_refused_until_the_source_has_read_them_again() {
         let mut query = site.psql("SELECT sum(v) FROM typed.shop");
         query.exit_code() != Some(0) && query.stderr().contains("with --reset")
     });
+    let total = "SELECT count(*) AS n, sum(v) AS v FROM typed.shop";
+    site.workspace.write("stopped.sql", total);
+    site.flow("deploy stopped.sql").succeeds();
+    wait_until("the readers of a new view are told", || {
+        let mut query = site.psql("SELECT v FROM stopped");
+        query.exit_code();
+        query.stderr().contains("lack a column of its table's key")
+    });
     site.capture("shop", "shop", "tables: [t]");
     site.flow("deploy shop.yaml --reset").succeeds();
     site.equals("typed.shop", "t");
+    // This saves the wait for its next attempt.
+    site.flow("resume stopped").succeeds();
+    site.has_total("stopped", "t");
+    site.create_total("after_reset", "typed.shop");
+    site.has_total("after_reset", "t");
 
     // The earlier records lack this key too, but the source deletes their rows.
     site.database
         .sql("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD k serial PRIMARY KEY");
     site.gives("SELECT sum(k), sum(v) FROM typed.shop", "6|60");
+    site.create_total("after_deletions", "typed.shop");
+    site.has_total("after_deletions", "t");
 }
 
 #[test]
