@@ -275,7 +275,13 @@ impl Call {
         })
     }
 
-    fn eager(self, data_type: DataType, strict: usize, kernel: Box<Kernel>) -> Result<Expr> {
+    /// Binds a function like [`Self::nullable`], which also gets the context.
+    pub(crate) fn eager(
+        self,
+        data_type: DataType,
+        strict: usize,
+        kernel: Box<Kernel>,
+    ) -> Result<Expr> {
         let kernel = self.with_infinity(&data_type, kernel);
         self.lazy(data_type, move |args, row, context| {
             let apply = |values: &[Value], context: &mut Context| {

@@ -78,6 +78,9 @@ pub struct Context {
     pub watermark: i64,
     /// The session time zone.
     pub zone: Zone,
+    /// Whether any decimal has [lost digits](flow_model::exact::has_lost_digits) that PostgreSQL keeps.
+    #[doc(hidden)]
+    pub has_lost_digits: bool,
     pub(crate) random: fastrand::Rng,
     pub(crate) recent_times: RecentTimes,
 }
@@ -89,6 +92,7 @@ impl Context {
             now_ms: 0,
             watermark: i64::MIN,
             zone,
+            has_lost_digits: false,
             random: fastrand::Rng::with_seed(seed),
             recent_times: RecentTimes::default(),
         }
@@ -198,13 +202,16 @@ impl Expr {
         }
     }
 
-    /// Evaluates a call whose arguments are literals. It must not depend on the context.
+    /// Evaluates a call whose arguments are literals. It must not depend on the context. One that
+    /// loses digits stays a call, so that the job learns of it.
     pub(crate) fn folded(self) -> Self {
+        let mut context = Context::new(Zone::UTC, 0);
         if self
             .children()
             .iter()
             .all(|child| child.as_literal().is_some())
-            && let Ok(value) = self.eval(&[], &mut Context::new(Zone::UTC, 0))
+            && let Ok(value) = self.eval(&[], &mut context)
+            && !context.has_lost_digits
         {
             return Self::literal(value, self.data_type);
         }

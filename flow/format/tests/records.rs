@@ -153,6 +153,21 @@ fn json_strings_may_have_control_characters_unless_the_format_is_strict() {
 }
 
 #[test]
+fn a_captured_table_refuses_a_decimal_that_a_declared_one_rounds() {
+    let record = br#"{"op":"c","after":{"n":"0.0000000000000000000000001"}}"#;
+    let read = |is_lossless: &str| {
+        let options = flow_model::Options::from_iter([("debezium-json.lossless", is_lossless)]);
+        let fields = vec![Field::new("n", DataType::Decimal(38, 20))];
+        let format = Format::new("debezium-json", "", &options, fields).unwrap();
+        let mut rows = Vec::new();
+        let result = format.decoder(vec![Need::All]).read(record, &mut rows);
+        result.map(|_| rows)
+    };
+    assert!(read("true").unwrap_err().cause.contains("would round"));
+    assert_eq!(read("false").unwrap()[0].values, [Value::Decimal(0)]);
+}
+
+#[test]
 fn text_after_a_json_record_is_ignored_with_a_remark() {
     let decoder = format("json", 1).decoder(vec![Need::All]);
     for rest in [r#"{"s":"b"}"#, r#","d":1}"#, " \r\n", ""] {

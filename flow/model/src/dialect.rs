@@ -69,8 +69,9 @@ pub enum FunctionKind {
     Window,
 }
 
-/// Computes an expression for one row, or an aggregate for any number of them.
-pub type Evaluator = Arc<dyn Fn(&[&[Value]]) -> Result<Value, String> + Send + Sync>;
+/// Computes an expression for one row, or an aggregate for any number of them. It sets the flag if
+/// the result has [lost digits](crate::exact::has_lost_digits) to its type, and never clears it.
+pub type Evaluator = Arc<dyn Fn(&[&[Value]], &mut bool) -> Result<Value, String> + Send + Sync>;
 
 /// PostgreSQL's functions, operators and casts, with their rules for types.
 pub trait Dialect: Send + Sync {

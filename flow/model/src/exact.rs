@@ -13,6 +13,8 @@ use crate::decimal::{self, PRECISION_MAX, Scaled};
 pub const OUT_OF_RANGE: i128 = i128::MAX;
 /// A column of at least this scale stands for numbers that each have their own in PostgreSQL.
 const VARIABLE_SCALE_MIN: u8 = 18;
+/// Rounding may change a number by one part in so many. One with at least these digits is always that close.
+const ACCURACY: u128 = 1_000_000;
 
 /// The number `mantissa * 2 ^ exponent`, and the terms that are not finite.
 #[derive(Default)]
@@ -176,6 +178,27 @@ fn shown_scale((digits, scale): Scaled) -> u8 {
         VARIABLE_SCALE_MIN.. => (0..scale).find(suffices).unwrap_or(scale),
         _ => scale,
     }
+}
+
+/// Whether rounding has changed a number by more than a millionth, as when it has left zero. `unrounded`
+/// is called only for a number with few digits.
+#[inline]
+pub fn has_lost_digits(rounded: Scaled, unrounded: impl FnOnce() -> f64) -> bool {
+    rounded.0.unsigned_abs() < ACCURACY && {
+        let unrounded = unrounded();
+        (estimate(rounded) - unrounded).abs() * ACCURACY as f64 > unrounded.abs()
+    }
+}
+
+/// Whether a number [loses digits](has_lost_digits) if it is rounded to `scale` places.
+pub fn would_lose_digits(number: f64, scale: u8) -> bool {
+    let digits = (number * decimal::power(scale) as f64).round() as i128;
+    has_lost_digits((digits, scale), || number)
+}
+
+/// Returns a double that is close to a decimal. Finding the nearest one can take much longer.
+pub fn estimate((digits, scale): Scaled) -> f64 {
+    digits as f64 / decimal::power(scale) as f64
 }
 
 /// Returns the digits of `a / b` at `scale`, rounded where PostgreSQL rounds them if that is sooner.

@@ -33,8 +33,10 @@ pub enum SourceType {
     Label,
     /// `inet`, whose order is not that of its text.
     Inet,
-    /// A type of which neither the order nor the spellings of a value are known.
+    /// A type with an unknown order. Its database writes a value in one way, but also reads others.
     Opaque,
+    /// An opaque type whose equal values can have different texts, as the ranges `[1.0,2)` and `[1,2)` do.
+    Ambiguous,
     /// A `numeric`, with what is known about the scales of its values.
     Numeric(Scale),
 }
@@ -67,6 +69,7 @@ impl SourceType {
             ("jsonb", _) => Self::Jsonb,
             ("uuid", _) => Self::Uuid,
             ("varchar", _) => Self::Varchar,
+            ("opaque", "ambiguous") => Self::Ambiguous,
             ("opaque", _) => Self::Opaque,
             ("numeric", "whole") => Self::Numeric(Scale::Whole),
             ("numeric", "mixed") => Self::Numeric(Scale::Mixed),
@@ -164,6 +167,7 @@ impl SourceType {
             Self::Uuid => "a uuid",
             Self::Varchar => "a varchar",
             Self::Opaque => "a type that is not text",
+            Self::Ambiguous => "a type whose equal values can have different texts",
             Self::Numeric(_) => "a numeric",
         };
         format!(
@@ -210,6 +214,7 @@ impl fmt::Display for SourceType {
             Self::Label => f.write_str("enum"),
             Self::Inet => f.write_str("inet"),
             Self::Opaque => f.write_str("opaque"),
+            Self::Ambiguous => f.write_str("opaque(ambiguous)"),
             Self::Numeric(Scale::Whole) => f.write_str("numeric(whole)"),
             Self::Numeric(Scale::Declared) => f.write_str("numeric(declared)"),
             Self::Numeric(Scale::Mixed) => f.write_str("numeric(mixed)"),

@@ -15,6 +15,7 @@ const FINDING: &str = "planned.";
 const EXACT: &str = "exact";
 const VIEW: &str = "view";
 const READ: &str = "read";
+const DEPARTS: &str = "departs";
 
 fn finding(table: &str, what: &str) -> String {
     format!("{FINDING}{table}/{what}")
@@ -131,6 +132,21 @@ impl Plan {
     #[doc(hidden)]
     pub fn is_exact(&self, sink: usize) -> bool {
         self.has_finding(sink, EXACT)
+    }
+
+    /// Records what [`Self::departs_from_query`] returns. Call it after [`Self::find_views`].
+    #[doc(hidden)]
+    pub fn set_departs_from_query(&mut self) {
+        self.settings
+            .all
+            .insert(finding("", DEPARTS), String::new());
+    }
+
+    /// Whether a statement has an expression or a clause to which its rules, those of release 0.5.0,
+    /// give another meaning than PostgreSQL.
+    #[doc(hidden)]
+    pub fn departs_from_query(&self) -> bool {
+        self.settings.all.contains_key(&finding("", DEPARTS))
     }
 
     /// Whether a sink gets only the net change of each commit.

@@ -99,12 +99,20 @@ fn stored(column: &dyn Array, to: &DataType) -> Result<Vec<Value>> {
     };
     match to {
         // Arrow's cast would drop the microseconds.
-        DataType::Time(_) => job_values::values(column, to),
+        DataType::Time(_) => job_values::values(column, to, &mut false),
         _ => job_values::values(
             &cast_with_options(column, columns::array(to, &[])?.data_type(), &strict)?,
             to,
+            &mut false,
         ),
     }
+}
+
+/// Returns the columns of [`Modification::rows`].
+fn result_fields(fields: &[Field], key: &[Field], estimated: &[usize]) -> Vec<Field> {
+    let double = |at: &usize| Field::new(fields[*at].name.clone(), DataType::Double);
+    let stored = fields.iter().chain(key).cloned();
+    stored.chain(estimated.iter().map(double)).collect()
 }
 
 impl Modification {
@@ -245,14 +253,14 @@ impl Modification {
             .collect())
     }
 
-    /// Returns the query for the new values of `fields`, followed by the old values of `key`.
-    fn query(&self, fields: &[Field], key: &[Field]) -> Result<Statement> {
-        let expressions = self
-            .expressions(fields)?
-            .into_iter()
-            .chain(std::iter::repeat(None));
-        let mut items = Vec::new();
-        for (field, expression) in fields.iter().chain(key).zip(expressions) {
+    /// Returns the query for [`Self::rows`].
+    fn query(&self, fields: &[Field], key: &[Field], estimated: &[usize]) -> Result<Statement> {
+        let (set, null) = (self.expressions(fields)?, syntax::expression("NULL")?);
+        let expressions = (set.iter().copied())
+            .chain(std::iter::repeat_n(None, key.len()))
+            .chain(estimated.iter().map(|at| Some(set[*at].unwrap_or(&null))));
+        let (all, mut items) = (result_fields(fields, key, estimated), Vec::new());
+        for (field, expression) in all.iter().zip(expressions) {
             let expr = match expression {
                 Some(expression) => assigned(expression, &field.data_type)?,
                 None => Expr::CompoundIdentifier(vec![
@@ -279,7 +287,9 @@ impl Modification {
     /// Returns the types that the statement implies for its parameters, by their names.
     pub(crate) async fn parameter_types(&self, engine: &Engine) -> Result<BTreeMap<String, Arrow>> {
         let table = resolve(&engine.catalog, &self.table.0, &self.table.1).await?;
-        let plan = engine.plan(self.query(table.fields(), &[])?, true).await?;
+        let plan = engine
+            .plan(self.query(table.fields(), &[], &[])?, true)
+            .await?;
         let inferred = plan.get_parameter_types()?.into_iter();
         let mut types = BTreeMap::from_iter(inferred.filter_map(|(name, it)| Some((name, it?))));
         for (field, expression) in table.fields().iter().zip(self.expressions(table.fields())?) {
@@ -290,15 +300,18 @@ impl Modification {
     }
 
     /// Returns the notices about its tables, and the rows that it changes. Each has the new values of
-    /// `fields`, followed by the old values of `key`.
+    /// `fields`, followed by the old values of `key`, and by a double for each `estimated` field. That is
+    /// its new value before the field rounds it, or NULL if it is not set.
     pub async fn rows<'a>(
         &self,
         engine: &Engine,
         fields: &'a [Field],
         key: &'a [Field],
+        estimated: &[usize],
         zone: Zone,
     ) -> Result<(BTreeSet<String>, BoxStream<'a, Result<Rows>>)> {
-        let query = self.query(fields, key)?;
+        let query = self.query(fields, key, estimated)?;
+        let all = result_fields(fields, key, estimated);
         let mut notices = BTreeSet::new();
         let batches = engine
             .query_parsed(query, zone, ResultTypes::Portable, &mut notices)
@@ -306,7 +319,7 @@ impl Modification {
         let chunks = batches?.map(move |batch| {
             let batch = batch?;
             let mut rows = vec![Vec::new(); batch.num_rows()];
-            for (column, field) in batch.columns().iter().zip(fields.iter().chain(key)) {
+            for (column, field) in batch.columns().iter().zip(&all) {
                 let values = stored(column, &field.data_type).map_err(|cause| {
                     Error::new(cause.code, format!("column `{}`: {cause}", field.name))
                 })?;

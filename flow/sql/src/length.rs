@@ -1,7 +1,7 @@
 //! The lengths and scales of the columns of `CREATE TABLE`. Whatever SQL writes is made to fit them.
 
 use flow_expr::{Context, Expr};
-use flow_model::{DataType, Scale, SourceType, Value, Zone};
+use flow_model::{DataType, Scale, SourceType, Value, Zone, exact};
 
 use crate::ast::Declared;
 
@@ -37,6 +37,31 @@ fn last_place(number: &str) -> Option<i64> {
     place.checked_sub(exponent.parse().ok()?)
 }
 
+/// Whether a column of `CREATE TABLE` is a `numeric` without a scale.
+#[doc(hidden)]
+pub fn is_plain_numeric(data_type: &DataType, source_type: Option<&SourceType>) -> bool {
+    *data_type == DataType::Decimal(38, 18)
+        && !matches!(source_type, Some(SourceType::Numeric(Scale::Declared)))
+}
+
+fn too_many_places(column: &str, number: &str) -> String {
+    format!(
+        "column `{column}` holds 18 places, so it cannot hold {number:.100}; to round a number, cast it to NUMERIC(38, 18)"
+    )
+}
+
+/// Fails if a `numeric` without a scale would keep [too little](exact::has_lost_digits) of a computed
+/// number, which is given as a double or NULL.
+#[doc(hidden)]
+pub fn check_digits(column: &str, estimate: &Value) -> Result<(), String> {
+    match estimate {
+        Value::Double(number) if exact::would_lose_digits(*number, 18) => {
+            Err(too_many_places(column, &format!("{number:e}")))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Fails if a `numeric` without a scale would round a constant, which PostgreSQL keeps as it is. The
 /// constant is the text of a number, or of an array of them.
 #[doc(hidden)]
@@ -49,13 +74,10 @@ pub fn check_places(
     while let DataType::Array(element) = data_type {
         data_type = element;
     }
-    let is_plain = *data_type == DataType::Decimal(38, 18)
-        && !matches!(source_type, Some(SourceType::Numeric(Scale::Declared)));
+    let is_plain = is_plain_numeric(data_type, source_type);
     let mut numbers = constant.split(['{', ',', '}']);
     if is_plain && numbers.any(|it| last_place(it).is_some_and(|place| place > 18)) {
-        return Err(format!(
-            "column `{column}` holds 18 places, so it cannot hold {constant:.100}; to round a number, cast it to NUMERIC(38, 18)"
-        ));
+        return Err(too_many_places(column, constant));
     }
     Ok(())
 }
@@ -133,6 +155,23 @@ impl Length {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_computed_number_may_change_by_a_millionth() {
+        for (number, fits) in [
+            (0.0, true),
+            (1.0 / 3.0, true),
+            (1e-11 / 3.0, true),
+            (-5e-18, true),
+            (1e300, true),
+            (1e-15 / 3.0, false),
+            (-1e-24, false),
+        ] {
+            let result = check_digits("n", &Value::Double(number));
+            assert_eq!(result.is_ok(), fits, "{number:e}");
+        }
+        check_digits("n", &Value::Null).unwrap();
+    }
 
     #[test]
     fn only_a_numeric_without_a_scale_refuses_further_places() {

@@ -30,7 +30,7 @@ pub use flow_expr::{BatchFunction, BatchResult};
 use flow_model::{Changelog, DataType, Field, Options, Value, Zone};
 use flow_plan::{Plan, Position, Table};
 #[doc(hidden)]
-pub use length::{Length, check_places};
+pub use length::{Length, check_digits, check_places, is_plain_numeric};
 use lines::Lines;
 #[doc(hidden)]
 pub use misspelling::suggest_option;

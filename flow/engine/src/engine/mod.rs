@@ -552,6 +552,16 @@ impl Engine {
         self.services.is_some() || operators.any(KeyedOperator::has_clock_timers)
     }
 
+    /// Whether a decimal has [lost digits](flow_model::exact::has_lost_digits) that PostgreSQL keeps,
+    /// since the start of this engine.
+    #[doc(hidden)]
+    pub fn has_lost_digits(&self) -> bool {
+        let mut operators = self.stages.iter().flat_map(|stage| &stage.keyed);
+        self.stages.iter().any(|it| it.context.has_lost_digits)
+            || self.lanes.iter().any(|it| it.context.has_lost_digits)
+            || operators.any(KeyedOperator::has_lost_digits)
+    }
+
     fn census(&mut self, purpose: Purpose) -> Census {
         let mut census = Census::new(purpose);
         self.result_tables().for_each(|it| it.count(&mut census));

@@ -411,6 +411,11 @@ impl KeyedOperator {
         tables.map(|table| table.reads + table.writes).sum()
     }
 
+    pub(crate) fn has_lost_digits(&self) -> bool {
+        let mut shards = self.shards.iter();
+        shards.any(|shard| shard.scope.context.has_lost_digits)
+    }
+
     pub(crate) fn late_rows(&self) -> u64 {
         self.shards.iter().map(|shard| shard.scope.late_rows).sum()
     }

@@ -341,7 +341,7 @@ impl Call {
         (self.is_exact && !self.aggregate.data_type.is_integer()) || matches!(sum, Value::List(_))
     }
 
-    fn exact_result(&self, sum: &Value, count: i64) -> Value {
+    fn exact_result(&self, scope: &mut Scope, sum: &Value, count: i64) -> Value {
         let Aggregate {
             reducer,
             scale,
@@ -357,7 +357,14 @@ impl Call {
             };
         }
         let digits = exact::to_digits(sum).and_then(|sum| match divisor {
-            Some(count) => exact::quotient((sum, *scale), (count.into(), 0), data_type.scale()),
+            Some(count) => {
+                let (sum, places) = ((sum, *scale), data_type.scale());
+                let mean = exact::quotient(sum, (count.into(), 0), places)?;
+                let unrounded = || exact::estimate(sum) / count as f64;
+                scope.context.has_lost_digits |=
+                    self.is_exact && exact::has_lost_digits((mean, places), unrounded);
+                Some(mean)
+            }
             None => Some(sum),
         });
         digits
@@ -674,7 +681,7 @@ impl Call {
             }
             Reducer::Sum | Reducer::Avg if count == 0 => Value::Null,
             Reducer::Sum | Reducer::Avg if self.sums_exactly(&slots[1]) => {
-                self.exact_result(&slots[1], count)
+                self.exact_result(scope, &slots[1], count)
             }
             Reducer::Sum | Reducer::Avg => {
                 let divisor = if *reducer == Reducer::Avg { count } else { 1 };

@@ -62,8 +62,12 @@ impl Compiled {
     pub fn scalar(self, args: Vec<Expr>) -> Result<Expr> {
         let (mut call, evaluate) = (Call::new("POSTGRES", args), self.evaluate);
         call.parameters = format!(" IN {}", self.text);
-        call.nullable(self.data_type, 0, move |row| evaluate(&[row]))
-            .map(Expr::folded)
+        call.eager(
+            self.data_type,
+            0,
+            Box::new(move |row, context| evaluate(&[row], &mut context.has_lost_digits)),
+        )
+        .map(Expr::folded)
     }
 
     /// Binds it to an array or a multiset of [packed] rows.
@@ -73,9 +77,13 @@ impl Compiled {
             " IN {} {:?} {}",
             self.text, arrangement.order, arrangement.distinct
         );
-        call.nullable(self.data_type, 0, move |a| {
-            evaluate(&arrangement.arguments(&a[0]))
-        })
+        call.eager(
+            self.data_type,
+            0,
+            Box::new(move |a, context| {
+                evaluate(&arrangement.arguments(&a[0]), &mut context.has_lost_digits)
+            }),
+        )
     }
 }
 

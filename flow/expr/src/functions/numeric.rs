@@ -1,5 +1,8 @@
 //! PostgreSQL's `numeric` in decimals of 38 digits. A result that has more than 20 digits after the
-//! point is rounded there, and one with too many before the point is an error.
+//! point is rounded there, and one with too many before the point is an error. The [`Context`] learns
+//! of a result of which the rounding leaves too little.
+
+use std::sync::Arc;
 
 use flow_model::decimal::{self, PRECISION_MAX};
 use flow_model::{DataType as T, Value, exact};
@@ -7,7 +10,7 @@ use flow_model::{DataType as T, Value, exact};
 use super::arithmetic::DIVISION_BY_ZERO;
 use super::standard;
 use crate::call::Call;
-use crate::{Expr, Result, common_type};
+use crate::{Context, Expr, ExprKind, Result, common_type};
 
 /// PostgreSQL's quotients from 0.001 up have at most so many digits after the point.
 const SCALE: u8 = 20;
@@ -50,7 +53,12 @@ fn arithmetic(name: &str, args: Vec<Expr>) -> Result<Expr> {
     };
     let (mut call, result) = (Call::new(name, args), T::Decimal(PRECISION_MAX, scale));
     call.parameters = " NUMERIC".to_owned();
-    call.binary(result.clone(), move |a, b| {
+    let rounds = name == "/" || (name == "*" && scale < left + right);
+    let data_type = result.clone();
+    let apply = move |a: &Value, b: &Value, context: &mut Context| -> Result<Value> {
+        if a.is_null() || b.is_null() {
+            return Ok(Value::Null);
+        }
         let (a, b, shape) = (
             (a.as_digits(), left),
             (b.as_digits(), right),
@@ -63,10 +71,76 @@ fn arithmetic(name: &str, args: Vec<Expr>) -> Result<Expr> {
             _ if b.0 == 0 => return Err(DIVISION_BY_ZERO.to_owned()),
             _ => exact::quotient(a, b, scale),
         };
-        digits
-            .map(Value::Decimal)
-            .ok_or_else(|| out_of_range(&result))
+        let digits = digits.ok_or_else(|| out_of_range(&result))?;
+        let unrounded = || match name {
+            "*" => exact::estimate(a) * exact::estimate(b),
+            _ => exact::estimate(a) / exact::estimate(b),
+        };
+        if rounds && exact::has_lost_digits((digits, scale), unrounded) {
+            context.has_lost_digits = true;
+        }
+        Ok(Value::Decimal(digits))
+    };
+    call.lazy(data_type, move |args, row, context| {
+        args[0].with(row, context, |a, context| {
+            args[1].with(row, context, |b, context| apply(a, b, context))
+        })
     })
+}
+
+/// Whether a computed number of this type can have fewer places than in PostgreSQL.
+pub fn may_be_rounded(data_type: &T) -> bool {
+    matches!(data_type, T::Decimal(PRECISION_MAX, SCALE..))
+}
+
+/// Makes a cast to fewer places overlook the loss of digits that it would have dropped anyway.
+pub fn rounding(mut cast: Expr) -> Expr {
+    if let ExprKind::Call(function, _) = &mut cast.kind {
+        let body = Arc::clone(&function.body);
+        function.body = Arc::new(move |args, row, context| {
+            let had_lost_digits = context.has_lost_digits;
+            let result = body(args, row, context);
+            if context.has_lost_digits && !had_lost_digits && result.is_ok() {
+                context.has_lost_digits = false;
+                evaluate_factors(&args[0], row, context)?;
+            }
+            result
+        });
+    }
+    cast
+}
+
+/// Makes a cast to a decimal report its own loss of digits, because PostgreSQL would not round there.
+pub fn storing(mut cast: Expr) -> Expr {
+    let to = cast.data_type.scale();
+    if let ExprKind::Call(function, args) = &mut cast.kind {
+        let (body, from) = (Arc::clone(&function.body), args[0].data_type.scale());
+        let evaluated = [Expr::column(0, args[0].data_type.clone())];
+        function.body = Arc::new(move |args, row, context| {
+            let value = args[0].eval(row, context)?;
+            let number = match &value {
+                Value::Decimal(digits) => exact::estimate((*digits, from)),
+                Value::Double(number) => *number,
+                _ => 0.0,
+            };
+            context.has_lost_digits |= exact::would_lose_digits(number, to);
+            body(&evaluated, &[value], context)
+        });
+    }
+    cast
+}
+
+/// Evaluates the parts of a number whose loss of digits a later step can magnify.
+fn evaluate_factors(expr: &Expr, row: &[Value], context: &mut Context) -> Result<()> {
+    let ExprKind::Call(function, args) = &expr.kind else {
+        return Ok(());
+    };
+    let mut args = args.iter();
+    match function.name {
+        "CAST" | "+" | "-" => args.try_for_each(|it| evaluate_factors(it, row, context)),
+        "*" | "/" | "POSTGRES" => args.try_for_each(|it| it.eval(row, context).map(drop)),
+        _ => expr.eval(row, context).map(drop),
+    }
 }
 
 /// Returns a type that has the fractions of all numbers, if their common type would round some.

@@ -99,9 +99,16 @@ fn key_as(source: &SourceType, expr: Expr, orders: bool) -> Result<Expr> {
             let unknown = || format!("'{:.100}' is not a known label of its enum", a[0].as_str());
             position.map(|it| it as i64).ok_or_else(unknown)
         }),
-        SourceType::Label | SourceType::Inet | SourceType::Opaque | SourceType::Jsonb if orders => {
+        SourceType::Label
+        | SourceType::Inet
+        | SourceType::Opaque
+        | SourceType::Ambiguous
+        | SourceType::Jsonb
+            if orders =>
+        {
             Err(source.refusal("ordering"))
         }
+        SourceType::Ambiguous => Err(source.refusal("comparing or grouping")),
         SourceType::Jsonb => call.fallible(T::String, |a, _| flow_model::jsonb::key(a[0].as_str())),
         SourceType::Time
         | SourceType::Enum(_)
@@ -188,6 +195,7 @@ fn fits(source: &SourceType, expr: &Expr) -> bool {
             | SourceType::Label
             | SourceType::Inet
             | SourceType::Opaque
+            | SourceType::Ambiguous
             | SourceType::Json
             | SourceType::Jsonb,
             None,

@@ -46,13 +46,15 @@ impl Dialect for Postgres {
         let program = Program::new(sql, columns, zone).map_err(|it| it.message)?;
         Ok((
             program.data_type.clone(),
-            Arc::new(move |rows| program.run(rows).map_err(|it| it.message)),
+            Arc::new(move |rows, has_lost_digits| {
+                program.run(rows, has_lost_digits).map_err(|it| it.message)
+            }),
         ))
     }
 }
 
 /// Computes a row without Arrow's columns, unless one of its values needs them.
-type Shortcut = Box<dyn Fn(&[Value]) -> Option<Result<Value>> + Send + Sync>;
+type Shortcut = Box<dyn Fn(&[Value], &mut bool) -> Option<Result<Value>> + Send + Sync>;
 
 /// An expression that is ready to run.
 struct Program {
@@ -164,7 +166,7 @@ fn shortcut(expr: &Expr, input: &Schema, own: Arrow, zone: Tz) -> Option<Shortcu
         function.overload_unless_cast(&types).ok()?,
         job_values::job_type(&own).ok()?,
     );
-    Some(Box::new(move |row| {
+    Some(Box::new(move |row, has_lost_digits| {
         let arguments = operands
             .iter()
             .zip(&types)
@@ -178,7 +180,7 @@ fn shortcut(expr: &Expr, input: &Schema, own: Arrow, zone: Tz) -> Option<Shortcu
             &own,
             zone,
         );
-        Some(result.and_then(|it| job_values::value(&it, &own, &to)))
+        Some(result.and_then(|it| job_values::value(&it, &own, &to, has_lost_digits)))
     }))
 }
 
@@ -249,9 +251,9 @@ impl Program {
         })
     }
 
-    fn run(&self, rows: &[&[Value]]) -> Result<Value> {
+    fn run(&self, rows: &[&[Value]], has_lost_digits: &mut bool) -> Result<Value> {
         if let (Some(shortcut), [row]) = (&self.shortcut, rows)
-            && let Some(result) = shortcut(row)
+            && let Some(result) = shortcut(row, has_lost_digits)
         {
             return result;
         }
@@ -265,7 +267,11 @@ impl Program {
             operands = batch(&self.operands, results.collect::<Result<_>>()?, 1)?;
         }
         let result = self.result.evaluate(&operands)?.into_array(1)?;
-        Ok(job_values::values(&result, &self.data_type)?.pop().into())
+        Ok(
+            job_values::values(&result, &self.data_type, has_lost_digits)?
+                .pop()
+                .into(),
+        )
     }
 }
 

@@ -3,7 +3,7 @@
 use chrono_tz::Tz;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::datatypes::{DataType as Arrow, TimestampNanosecondType};
-use flow_model::{DataType as T, Field, SourceType, Timestamp, Value};
+use flow_model::{DataType as T, Field, SourceType, Timestamp, Value, exact};
 
 use super::datetime::DAY_MICROS;
 use super::datum::{Datum, strict_cast};
@@ -93,8 +93,9 @@ pub(super) fn datum(value: &Value, own: &Arrow, zone: Tz) -> Option<Datum> {
     })
 }
 
-/// Returns the values of a column, whose [type in a job](job_type) is `to`.
-pub(crate) fn values(array: &dyn Array, to: &T) -> Result<Vec<Value>> {
+/// Returns the values of a column, whose [type in a job](job_type) is `to`. Sets `has_lost_digits`
+/// if that type leaves [too little](exact::has_lost_digits) of a number.
+pub(crate) fn values(array: &dyn Array, to: &T, has_lost_digits: &mut bool) -> Result<Vec<Value>> {
     // The dialect has only microseconds.
     if let (Some(times), T::Timestamp(7..) | T::TimestampLtz(7..)) =
         (array.as_primitive_opt::<TimestampNanosecondType>(), to)
@@ -113,12 +114,17 @@ pub(crate) fn values(array: &dyn Array, to: &T) -> Result<Vec<Value>> {
     }
     Datum::column(array)?
         .iter()
-        .map(|it| value(it, array.data_type(), to))
+        .map(|it| value(it, array.data_type(), to, has_lost_digits))
         .collect()
 }
 
 /// Converts one value of the type `own`.
-pub(super) fn value(datum: &Datum, own: &Arrow, to: &T) -> Result<Value> {
+pub(super) fn value(
+    datum: &Datum,
+    own: &Arrow,
+    to: &T,
+    has_lost_digits: &mut bool,
+) -> Result<Value> {
     let overflow = || out_of_range(&sql_name(&postgres_type(own)));
     Ok(match (datum, to) {
         (Datum::Null, _) => Value::Null,
@@ -134,7 +140,8 @@ pub(super) fn value(datum: &Datum, own: &Arrow, to: &T) -> Result<Value> {
             .unwrap_or(f64::NAN)
             .into(),
         (_, T::Decimal(precision, scale)) => {
-            let rounded = datum.numeric()?.round((*scale).into(), Rounding::HalfAway);
+            let number = datum.numeric()?;
+            let rounded = number.round((*scale).into(), Rounding::HalfAway);
             let digits = rounded
                 .stored(*precision, *scale as i8)
                 .ok()
@@ -144,7 +151,12 @@ pub(super) fn value(datum: &Datum, own: &Arrow, to: &T) -> Result<Value> {
                     "a result is out of range for {to}; cast an operand to double precision"
                 ))
             };
-            digits.ok_or_else(cause)?.into()
+            let digits = digits.ok_or_else(cause)?;
+            // A number can be too small for a double too.
+            *has_lost_digits |= number.scale > rounded.scale
+                && number.signum() != 0
+                && (digits == 0 || exact::has_lost_digits((digits, *scale), || number.to_float()));
+            digits.into()
         }
         (_, T::Date) => datum.micros()?.div_euclid(DAY_MICROS).into(),
         (_, T::Time(digits)) => {
@@ -175,20 +187,20 @@ pub(super) fn value(datum: &Datum, own: &Arrow, to: &T) -> Result<Value> {
                 .into(),
         ),
         (Datum::Other(row), T::Array(element)) => {
-            Value::List(values(&row.as_list::<i32>().value(0), element)?.into())
+            Value::List(values(&row.as_list::<i32>().value(0), element, has_lost_digits)?.into())
         }
         (Datum::Other(row), T::Row(fields)) => {
             let members = row.as_struct().columns().iter().zip(fields.iter());
             members
-                .map(|(it, field)| Ok(values(it, &field.data_type)?.remove(0)))
+                .map(|(it, field)| Ok(values(it, &field.data_type, has_lost_digits)?.remove(0)))
                 .collect::<Result<_>>()?
         }
         (Datum::Other(row), T::Map(key, item)) => {
             let entries = row.as_map().value(0);
             Value::Map(
-                values(entries.column(0), key)?
+                values(entries.column(0), key, has_lost_digits)?
                     .into_iter()
-                    .zip(values(entries.column(1), item)?)
+                    .zip(values(entries.column(1), item, has_lost_digits)?)
                     .collect(),
             )
         }

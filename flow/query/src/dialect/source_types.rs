@@ -12,6 +12,7 @@ use datafusion::error::Result;
 use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::grouping_set_to_exprlist;
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, Operator, Projection, Subquery, lit};
 use datafusion::optimizer::AnalyzerRule;
 use flow_model::SourceType;
@@ -95,6 +96,7 @@ fn refuse<T>(source: &SourceType, operation: &str) -> Result<T> {
 fn make_key(expr: &mut Expr, source: &SourceType, orders: bool) -> Result<()> {
     match source {
         SourceType::Caseless => wrap("lower", expr),
+        SourceType::Ambiguous if !orders => return refuse(source, "comparing or grouping"),
         _ if !orders => {
             if let Some(Err(refusal)) = literal_text(expr).map(|it| source.check_constant(it)) {
                 return Err(Error::new(code::UNSUPPORTED, refusal).into());
@@ -328,7 +330,11 @@ impl<'a> Scope<'a> {
             return Ok(());
         };
         let (name, is_caseless) = (function.name(), source == SourceType::Caseless);
-        let has_spellings = is_caseless || matches!(source, SourceType::Inet | SourceType::Opaque);
+        let has_spellings = is_caseless
+            || matches!(
+                source,
+                SourceType::Inet | SourceType::Opaque | SourceType::Ambiguous
+            );
         let searches = SEARCHING.contains(&name) || name.starts_with("regexp_");
         match name {
             "greatest" | "least" | "array_min" | "array_max" | "array_sort" => {
@@ -441,7 +447,32 @@ impl<'a> Scope<'a> {
         Ok(Transformed::yes(expr))
     }
 
+    /// Whether a node finds equal rows by the text of a type that has several for one value.
+    fn has_ambiguous_key(&self, plan: &LogicalPlan) -> Result<bool> {
+        let is_ambiguous = |it: &Expr| self.origin(it) == Some(SourceType::Ambiguous);
+        let has_column = || {
+            self.own
+                .iter()
+                .any(|it| it.1 == Some(SourceType::Ambiguous))
+        };
+        Ok(match plan {
+            LogicalPlan::Aggregate(it) => grouping_set_to_exprlist(&it.group_expr)?
+                .into_iter()
+                .any(is_ambiguous),
+            LogicalPlan::Join(it) => it
+                .on
+                .iter()
+                .any(|(left, right)| is_ambiguous(left) || is_ambiguous(right)),
+            LogicalPlan::Distinct(Distinct::All(_)) => has_column(),
+            LogicalPlan::RecursiveQuery(it) => it.is_distinct && has_column(),
+            _ => false,
+        })
+    }
+
     fn correct_keys(&self, mut plan: LogicalPlan) -> Result<LogicalPlan> {
+        if self.has_ambiguous_key(&plan)? {
+            return refuse(&SourceType::Ambiguous, "comparing or grouping");
+        }
         let groups_caseless = match &mut plan {
             LogicalPlan::Sort(sort) => {
                 self.keys(sort.expr.iter_mut().map(|it| &mut it.expr), true)?;

@@ -160,12 +160,19 @@ pub struct Caveats {
     pub lacks_expired_rows: bool,
     /// Whether an input has changed in a way that the job cannot follow.
     pub is_outdated: bool,
-    /// Whether the job has a plan of release 0.5.0 or earlier that subtracts doubles from a sum.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub keeps_rounding_errors: bool,
+    /// Whether the job has a plan of release 0.5.0 or earlier that subtracts doubles from a sum, or that
+    /// gives an expression or a clause another meaning than PostgreSQL.
+    #[serde(
+        rename = "keeps_rounding_errors",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub computes_otherwise: bool,
     /// Whether it has such a plan, which takes a column for text although its type has other rules.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub compares_as_text: bool,
+    /// Whether it has rounded a decimal to zero, or to a few digits, that PostgreSQL keeps.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_lost_digits: bool,
     /// The losses by compaction that the job has not ruled out.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub suspected_losses: Vec<String>,

@@ -64,13 +64,14 @@ fn source_type(schema: &Json) -> Option<SourceType> {
         .find_map(|it| name?.strip_prefix(it));
     match name.unwrap_or_default() {
         "data.Time" | "time.Time" | "time.MicroTime" | "time.NanoTime" => Some(SourceType::Time),
-        // The schema of an enum does not tell how its database compares the labels.
+        // Its parameter `allowed` does not tell how the database compares the labels. The connector
+        // for PostgreSQL lists them in no particular order.
         "data.Enum" | "data.EnumSet" => Some(SourceType::Label),
-        "time.ZonedTime"
-        | "time.ZonedTimestamp"
-        | "time.IsoTime"
-        | "time.IsoTimestamp"
-        | "time.Interval" => Some(SourceType::Opaque),
+        "time.ZonedTime" | "time.ZonedTimestamp" | "time.IsoTime" | "time.IsoTimestamp" => {
+            Some(SourceType::Opaque)
+        }
+        // One month equals 30 days.
+        "time.Interval" => Some(SourceType::Ambiguous),
         "data.Uuid" => Some(SourceType::Uuid),
         // It also stands for PostgreSQL's `json`, which has no equality of its own.
         "data.Json" => Some(SourceType::Jsonb),
@@ -78,7 +79,8 @@ fn source_type(schema: &Json) -> Option<SourceType> {
     }
 }
 
-/// Returns the type that Debezium names for the columns of its `column.propagate.source.type`.
+/// Returns the type that Debezium names for the columns of its `column.propagate.source.type` and
+/// `datatype.propagate.source.type`.
 fn propagated_type(schema: &Json) -> Option<SourceType> {
     let name = ["parameters", "connect.parameters"]
         .iter()
@@ -89,7 +91,10 @@ fn propagated_type(schema: &Json) -> Option<SourceType> {
         "VARCHAR" => Some(SourceType::Varchar),
         "CITEXT" => Some(SourceType::Caseless),
         "INET" => Some(SourceType::Inet),
-        "CIDR" => Some(SourceType::Opaque),
+        "NUMRANGE" => Some(SourceType::Ambiguous),
+        // Numbers are text with `decimal.handling.mode=string`.
+        "CIDR" | "MACADDR" | "MACADDR8" | "INT4RANGE" | "INT8RANGE" | "DATERANGE" | "TSRANGE"
+        | "TSTZRANGE" | "NUMERIC" | "DECIMAL" | "MONEY" => Some(SourceType::Opaque),
         _ => None,
     }
 }
@@ -270,6 +275,29 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_text_has_the_type_that_debezium_names_or_propagates() {
+        for (name, propagated, expected) in [
+            (None, None, None),
+            (None, Some("TEXT"), None),
+            (None, Some("BPCHAR"), Some(SourceType::Padded(None))),
+            (None, Some("_CITEXT"), Some(SourceType::Caseless)),
+            (None, Some("MACADDR"), Some(SourceType::Opaque)),
+            (None, Some("INT4RANGE"), Some(SourceType::Opaque)),
+            (None, Some("NUMERIC"), Some(SourceType::Opaque)),
+            (Some("data.Enum"), Some("MOOD"), Some(SourceType::Label)),
+            (Some("time.Interval"), None, Some(SourceType::Ambiguous)),
+            (None, Some("NUMRANGE"), Some(SourceType::Ambiguous)),
+        ] {
+            let schema = json!({
+                "type": "string",
+                "name": name.map(|it| format!("io.debezium.{it}")),
+                "parameters": {"__debezium.source.column.type": propagated},
+            });
+            assert_eq!(source_type(&schema), expected, "{schema}");
+        }
+    }
 
     #[test]
     fn the_avro_schema_of_debezium_tells_which_texts_are_no_text() {

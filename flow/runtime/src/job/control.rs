@@ -60,6 +60,15 @@ impl Control {
         }
     }
 
+    /// Waits until the readers of the job's tables can see whether decimals have lost digits.
+    pub(crate) async fn announce_lost_digits(&self, has_lost_digits: bool) {
+        if self.outputs.caveats.borrow().has_lost_digits != has_lost_digits {
+            self.outputs
+                .update(|it| it.caveats.has_lost_digits = has_lost_digits)
+                .await;
+        }
+    }
+
     pub(crate) fn set_suspected_losses(&self, losses: Vec<String>) {
         self.suspected_losses
             .send_if_modified(|known| std::mem::replace(known, losses) != *known);

@@ -68,8 +68,10 @@ pub(super) async fn open(
                 Ok(Err(_)) | Err(_) => earlier.as_ref().is_some_and(|it| it.compares_as_text),
             };
         Caveats {
-            keeps_rounding_errors: hazards.retracts_doubles,
+            computes_otherwise: hazards.retracts_doubles || hazards.departs,
             compares_as_text,
+            // The job corrects this once it has restored its state.
+            has_lost_digits: earlier.as_ref().is_some_and(|it| it.has_lost_digits),
             incomplete: Some(STARTING.to_owned()),
             has_set_aside: match earlier {
                 Some(earlier) => earlier.has_set_aside,

@@ -1,5 +1,5 @@
 //! Finds where a job with PostgreSQL's semantics can differ from its query because it keeps the plan
-//! of release 0.5.0 or earlier.
+//! of release 0.5.0 or earlier. The planner finds the causes that a statement alone shows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -45,8 +45,8 @@ struct Origin {
 enum Use {
     Grouped,
     Ordered,
-    /// It is compared with a constant of this many characters.
-    WithConstant(usize),
+    /// It is compared with this constant.
+    WithConstant(String),
     /// It is compared with another value, which may be that of an input's column.
     WithValue(Option<Column>),
     /// It is an argument of this function.
@@ -55,18 +55,26 @@ enum Use {
     Stored,
 }
 
+/// PostgreSQL also reads a `uuid` with capitals, with braces or with other hyphens.
+fn is_spelled_as_stored_uuid(text: &str) -> bool {
+    text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+        && !text.contains(|it: char| it.is_ascii_uppercase())
+}
+
 impl Use {
     /// Whether the result for the text can differ from that for this type.
     fn differs(&self, own: &SourceType, types: &BTreeMap<Column, SourceType>) -> bool {
         use SourceType as S;
         let is_padded = matches!(own, S::Padded(_));
         match self {
+            Self::WithConstant(text) if *own == S::Uuid => !is_spelled_as_stored_uuid(text),
             _ if matches!(own, S::Uuid | S::Varchar | S::Json | S::Numeric(_)) => false,
             Self::Grouped => !own.has_one_spelling(),
             Self::Ordered => !is_padded && *own != S::Time,
-            Self::WithConstant(length) => {
+            Self::WithConstant(text) => {
+                let length = text.chars().count();
                 !matches!(own, S::Enum(_) | S::Label)
-                    && !matches!(own, S::Padded(Some(width)) if *width as usize == *length)
+                    && !matches!(own, S::Padded(Some(width)) if *width as usize == length)
             }
             Self::WithValue(other) => {
                 let other = other.as_ref().and_then(|it| types.get(it));
@@ -88,6 +96,8 @@ impl Use {
 pub(super) struct Hazards {
     /// Whether a double is subtracted from a running sum.
     pub(super) retracts_doubles: bool,
+    /// See [`Plan::departs_from_query`].
+    pub(super) departs: bool,
     uses: Vec<(Column, Use)>,
     /// The topics that it reads as captured tables.
     captured: BTreeSet<String>,
@@ -128,6 +138,7 @@ impl Hazards {
         if definitions.is_empty() || PinnedCatalog::new(definitions.clone()).has_exact_rules() {
             return hazards;
         }
+        hazards.departs = job.plan.departs_from_query();
         let prefix = format!("read {TYPED_SCHEMA}/");
         for question in definitions.keys() {
             let topic = question.strip_prefix(&prefix);
@@ -309,7 +320,7 @@ impl Hazards {
             if orders || EQUALITIES.contains(&name) {
                 for other in (0..origins.len()).filter(|it| *it != at) {
                     self.note(origin, &|| match arguments[other].as_literal() {
-                        Some(Value::String(it)) => Use::WithConstant(it.as_str().chars().count()),
+                        Some(Value::String(it)) => Use::WithConstant(it.as_str().to_owned()),
                         _ => Use::WithValue(origins[other].texts.first().cloned()),
                     });
                 }
@@ -419,6 +430,46 @@ mod tests {
     }
 
     #[test]
+    fn only_a_statement_whose_meaning_has_changed_departs_from_its_query() {
+        // The statement departs with the first text in place of `?`, and does not with the second.
+        const CASES: &str = "\
+            SELECT id FROM t WHERE ? IS NOT NULL | (n, s) | n
+            SELECT CAST(x AS REAL) AS a FROM t UNION ALL SELECT ? FROM t | 0.1 | n
+            SELECT ? AS a FROM t UNION ALL SELECT CAST(x AS REAL) FROM t UNION ALL SELECT x FROM t | n | x
+            SELECT id, lag(n, 1, ?) OVER (ORDER BY id) AS a FROM t | 0.5 | 0
+            SELECT id, lag(CAST(n AS DECIMAL(9, 2)), 1, ?) OVER (ORDER BY id) AS a FROM t | 0.125 | 0
+            SELECT s, round(avg(?)) AS a FROM t GROUP BY s | n | x
+            SELECT id, CAST(n / ? AS INT) AS a FROM t | 2.0 | 2
+            SELECT id, floor(n / ?) AS a FROM t | 0.1 | 10.0
+            SELECT id, floor(n / ?) AS a FROM t | 2.0 / 0.1 | 2
+            SELECT s, ceil(avg(CAST(n AS ?))) AS a FROM t GROUP BY s | DECIMAL(9, 2) | BIGINT
+            SELECT id FROM t WHERE x IN (1, ?) | x + 1 | 2
+            SELECT id, -n AS N FROM t ORDER BY ? LIMIT 2 | n | id
+            SELECT id FROM (SELECT id FROM (SELECT id FROM t ?) a) b LIMIT 2 | ORDER BY n | WHERE n > 0
+            SELECT id, CAST(? AS DECIMAL(9, 3)) AS a FROM t | CAST(x AS REAL) | n
+            SELECT id, 7 / NULLIF(n, ?) AS a FROM t | 0.0 | 0
+            SELECT pi AS a FROM (SELECT n AS ? FROM t) b | `pi` | m
+            SELECT count(*) ? 2 AS a FROM t | / | *
+            SELECT s, count(*) AS a FROM t GROUP BY ? | ROLLUP (s) | s
+            SELECT count(*) AS a FROM t GROUP BY GROUPING SETS ((s), (?)) | s | n
+            SELECT count(b.*) AS c FROM t a ? JOIN t b ON a.n = b.id | LEFT | INNER
+            SELECT a.id FROM t a, t b ? JOIN t c ON b.n = c.id | RIGHT | LEFT
+            SELECT n FROM t a JOIN (SELECT ? AS n FROM t) b USING (n) | x | id
+            SELECT a.id FROM t a JOIN t b ON CAST(a.n AS DECIMAL(38, 2)) = CAST(b.n AS DECIMAL(38, ?)) | 20 | 2
+            SELECT id FROM t WHERE n IN (SELECT CAST(x AS ?) FROM t) | REAL | INT
+            SELECT id FROM (SELECT id FROM t ORDER BY n) a ? LIMIT 2 | WHERE id > 0 | ORDER BY id";
+        for case in CASES.lines() {
+            let parts = Vec::from_iter(case.split('|').map(str::trim));
+            for (text, expected) in [(parts[1], true), (parts[2], false)] {
+                let query = parts[0].replace('?', text);
+                assert_eq!(hazards(view(&query), "").departs, expected, "{query}");
+            }
+        }
+        let total = "SELECT count(*) AS a FROM t GROUP BY ROLLUP (s)";
+        assert!(!hazards(view(total), "exact").departs);
+    }
+
+    #[test]
     fn only_a_use_that_depends_on_the_source_type_is_a_mistake() {
         const ENUM: &str = "enum('low','high')";
         let grouped = "SELECT count(*) AS a FROM t GROUP BY s";
@@ -426,6 +477,8 @@ mod tests {
         let lagging =
             "SELECT id FROM (SELECT id, lag(s) OVER (ORDER BY id) AS b FROM t) a WHERE b = 'x'";
         let filtered = "SELECT id FROM t WHERE s = 'low'";
+        let by_uuid = "SELECT id FROM t WHERE s = 'a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11'";
+        let by_capitals = "SELECT id FROM t WHERE s = 'A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11'";
         let joined = "SELECT a.id FROM t a JOIN t b ON a.s = b.s";
         for (query, source, expected) in [
             ("SELECT id FROM t WHERE s IS NOT NULL", "citext", false),
@@ -448,6 +501,8 @@ mod tests {
             (filtered, "char(3)", false),
             (filtered, ENUM, false),
             (filtered, "varchar", false),
+            (by_uuid, "uuid", false),
+            (by_capitals, "uuid", true),
             (joined, "citext", true),
             (joined, "char(9)", false),
         ] {

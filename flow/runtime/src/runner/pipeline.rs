@@ -30,6 +30,7 @@ use super::sweeper::Sweeper;
 use crate::handover::replay::Replay;
 use crate::handover::stored;
 use crate::job::{Control, Job, JobStatus, Phase};
+use crate::state::lost_digits;
 use crate::state::owner::Owner;
 use crate::state::version::Destination;
 
@@ -79,6 +80,8 @@ pub(super) struct Pipeline<'a> {
     reported: Instant,
     /// The value of [`stored::RELEASING`].
     was_releasing: bool,
+    /// Whether the state has the mark of [`lost_digits`].
+    has_lost_digits: bool,
     goal: Option<Goal<'a>>,
     /// Whether the states may have rows of a source that the script no longer reads.
     has_retired_rows: bool,
@@ -151,6 +154,7 @@ impl<'a> Pipeline<'a> {
             load: Load::new(&job.plan).with_states_of(job.operators.dataflow.as_deref()),
             dropped: DroppedRows::new(&job.name),
             was_releasing: stored::checkpoints(&store).get(stored::RELEASING)? == Some(true),
+            has_lost_digits: lost_digits::is_marked(&store)?,
             committer,
             store,
             memory,
@@ -251,6 +255,8 @@ impl<'a> Pipeline<'a> {
         self.cache.bytes_at_start = self.engine.cache_bytes();
         if self.goal.is_none() {
             self.boundaries.learn_from_last_run(control);
+            self.runtime
+                .block_on(control.announce_lost_digits(self.has_lost_digits));
         }
         self.publish(control, false);
         self.report(control);
@@ -607,11 +613,15 @@ impl<'a> Pipeline<'a> {
             return memory.send_part(changes, engine);
         }
         self.inputs.check_definitions()?;
+        let loses_digits = !self.has_lost_digits && self.engine.has_lost_digits();
         // Readers learn of a loss before the results that it concerns pass for complete.
         if self.goal.is_none() {
             control.set_suspected_losses(self.inputs.suspected_losses());
             if self.inputs.has_set_aside() {
                 self.runtime.block_on(control.announce_set_aside());
+            }
+            if loses_digits {
+                self.runtime.block_on(control.announce_lost_digits(true));
             }
         }
         // A job that is never idle reports the outcome of its previous commit here.
@@ -650,6 +660,10 @@ impl<'a> Pipeline<'a> {
         if !self.committer.has_late_rows && !epoch.is_empty() {
             self.committer.has_late_rows =
                 self.engine.operators().iter().any(|it| it.late_rows > 0);
+        }
+        if loses_digits {
+            self.has_lost_digits = true;
+            lost_digits::mark(&mut epoch, true);
         }
         self.checkpoint_handover(&mut epoch);
         self.sweeper.sweep(&self.store, &mut epoch)?;

@@ -9,6 +9,7 @@ pub(crate) mod held_rows;
 pub(crate) mod journal;
 pub(crate) mod latest;
 pub(crate) mod lineage;
+pub(crate) mod lost_digits;
 pub mod manifest;
 pub(crate) mod matching;
 pub(crate) mod owner;

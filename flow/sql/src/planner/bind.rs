@@ -53,6 +53,8 @@ pub(super) struct Scope {
     pub(super) may_multiply: bool,
     /// The [order](super::inherited_order) that the rows have from their only table.
     pub(super) order: Vec<SortKey>,
+    /// Whether they have one in PostgreSQL that the rules of release 0.5.0 do not pass on.
+    pub(super) has_lost_order: bool,
 }
 
 pub(super) fn bindings(table: Option<&Name>, items: Vec<Named>) -> Vec<Binding> {
@@ -317,6 +319,7 @@ impl Planner<'_> {
         term: &Term,
         mut args: Vec<Expr>,
     ) -> Result<Expr, String> {
+        self.note_operation(scope, term, &args);
         let name = match &term.kind {
             TermKind::Literal(literal) => return Ok((**literal).clone()),
             TermKind::Cast(to, or_null) => return self.cast(args.remove(0), to, *or_null),
@@ -382,6 +385,7 @@ impl Planner<'_> {
             }
             TermKind::Cast(to, or_null) => {
                 let value = self.resolve(scope, &args[0])?;
+                self.note_operation(scope, term, std::slice::from_ref(&value));
                 self.cast(value, to, *or_null)
             }
             TermKind::Query(query) | TermKind::Exists(query)

@@ -51,6 +51,8 @@ pub(crate) struct Cluster {
     pub(super) divides: bool,
     /// Whether one of them asks for records that have yet to arrive.
     pub(super) follows: bool,
+    /// Whether it may call `RAND` and `UUID`, because its rows are computed once.
+    pub(super) may_be_random: bool,
     /// Whether the statement reads any table of the cluster.
     pub(super) is_read: bool,
     /// The statements of the views that the catalog has given.
@@ -78,6 +80,7 @@ pub(crate) struct Cluster {
     pub(super) case_twins: std::collections::BTreeSet<String>,
     pub(super) mixed_scales: super::scales::MixedScales,
     pub(super) plain_text: super::plain_text::PlainText,
+    pub(super) departures: super::departures::Departures,
     /// The sinks of the statements that were [exact](Self::is_exact).
     pub(super) exact_sinks: Vec<usize>,
     /// The columns of the latest result that have a source type.
@@ -247,7 +250,7 @@ impl Planner<'_> {
     /// Whether a statement that reads no table has the semantics of queries. Flink has no tables of the
     /// cluster, so their rows do.
     fn means_query(&self, statement: &Statement, parser: &mut Parser) -> bool {
-        let applies = match statement {
+        match statement {
             Statement::Insert { table, .. } => {
                 self.is_of_cluster(table)
                     && self.rules_of(table) != Rules::Flink
@@ -255,14 +258,13 @@ impl Planner<'_> {
             }
             Statement::Query(_) => self.cluster.is_interactive && !parser.needs_flink(),
             other => self.stores_result(other),
-        };
-        applies && !parser.is_random()
+        }
     }
 
     /// Parses a statement, and sets the rules for it.
     pub(crate) fn parse(&mut self, parser: &mut Parser) -> Result<Statement> {
         (self.cluster.rules, self.cluster.is_finite) = (Rules::Flink, false);
-        self.cluster.tokens = None;
+        (self.cluster.tokens, self.cluster.may_be_random) = (None, false);
         if self.cluster.catalog.is_none() {
             return parser.statement();
         }
@@ -278,9 +280,10 @@ impl Planner<'_> {
             && (is_view || parsed.as_ref().is_ok_and(|it| self.means_query(it, parser)))
             && self.cluster.catalog.iter().any(|it| it.has_exact_rules())
         {
-            // Such rows are computed once, so they may have the current time.
+            // Such rows are computed once, so they may have the current time and random values.
+            self.cluster.may_be_random = !is_view && parser.is_random();
             let is_timed = !is_view && parser.has_name(|it| CLOCKS.contains(&&*it.to_uppercase()));
-            rules.push(if is_timed {
+            rules.push(if is_timed || self.cluster.may_be_random {
                 Rules::Stream
             } else {
                 Rules::Query

@@ -5,7 +5,7 @@
 
 use flow_expr::clock::Course;
 use flow_expr::dialect::Compiled;
-use flow_expr::{Expr, source_types};
+use flow_expr::{Expr, numeric, source_types};
 use flow_model::dialect::{FunctionKind, LOST_SCALE};
 use flow_model::{DataType, SourceType, Zone, decimal};
 
@@ -89,15 +89,17 @@ fn differs_in_engine(term: &Term, args: &[Expr]) -> bool {
     }
 }
 
-/// Whether a computed decimal is compared with zero. A job's type would round `1e-12 * 1e-12` to that.
+/// Whether a computed decimal is compared with zero. A job's type would round `1e-12 * 1e-12` to that,
+/// and its readers would get a notice in place of the right result.
 fn tests_lossy_sign(name: &str, args: &[Operand]) -> bool {
     let is_zero = |it: &Operand| {
         let number = it.expr.as_literal().filter(|it| !it.is_null());
         it.expr.data_type.digits().is_some() && number.is_some_and(|it| it.as_digits() == 0)
     };
-    COMPARISONS.contains(&name)
-        && args.iter().any(is_zero)
-        && args.iter().any(|it| it.is_lossy && it.course.is_none())
+    let is_rounded = |it: &Operand| {
+        it.form.is_some() && it.course.is_none() && numeric::may_be_rounded(&it.expr.data_type)
+    };
+    COMPARISONS.contains(&name) && args.iter().any(is_zero) && args.iter().any(is_rounded)
 }
 
 /// Returns the column that a bare `pi` names. The parser has read it as Flink's constant.
@@ -146,6 +148,7 @@ pub(super) fn hidden_type(expr: &Expr) -> Option<SourceType> {
                 | SourceType::Label
                 | SourceType::Inet
                 | SourceType::Opaque
+                | SourceType::Ambiguous
         )
     })
 }

@@ -167,8 +167,12 @@ impl Planner<'_> {
         }
         let common = (0..items.len()).collect();
         let sets = self.sets(scope, &written, input, &mut items)?;
-        if self.cluster.is_exact() && sets.len() > 1 {
-            check_sets(scope, &sets, &items).at(position)?;
+        if sets.len() > 1 {
+            let checked = check_sets(scope, &sets, &items);
+            self.note_departure(checked.is_err());
+            if self.cluster.is_exact() {
+                checked.at(position)?;
+            }
         }
         let sets = self.arranged(sets.iter().map(|set| set | &common).collect());
         let keys = items.clone();
@@ -226,9 +230,12 @@ impl Planner<'_> {
                 }
             });
         }
+        // Without a row of its own, a total disappears with the last row of its input.
+        let may_lose_total = self.node(input).updates && self.cluster.rules == super::Rules::Query;
         let input = if sets.len() > 1 {
             let copies = self.copy_into_sets(input, &sets, &keys, &items[key_count..], &written)?;
             let totals = sets.iter().take_while(|it| it.is_empty()).count();
+            self.note_departure(totals > 0 && may_lose_total);
             if totals > 0 && self.cluster.is_exact() && self.has_row_without_input(&calls) {
                 let known = Vec::from_iter((0..totals).map(|set| Some((keys.len(), number(set)))));
                 self.with_ignored_rows(copies, self.identity(copies), &mut calls, &known)
@@ -242,6 +249,7 @@ impl Planner<'_> {
             self.with_ignored_rows(input, items, &mut calls, &[None])
                 .at(position)?
         } else {
+            self.note_departure(keys.is_empty() && may_lose_total && self.creates_table);
             self.project(input, items)
         };
         let ttl_ms = if let [only] = &select.from[..] {
@@ -249,7 +257,9 @@ impl Planner<'_> {
         } else {
             None
         };
-        let mut node = self.aggregate(input, key_count, calls, ttl_ms);
+        let mut node = self
+            .aggregate(input, key_count, calls, ttl_ms)
+            .at(position)?;
         node = self
             .fire_early_or_late(node, windows.first())
             .at(position)?;
@@ -290,6 +300,7 @@ impl Planner<'_> {
             .map(|condition| scope.grouped(&ungrouped(condition), position))
             .collect::<Result<_>>()?;
         scope.order.clear();
+        scope.has_lost_order = false;
         (scope.node, scope.total) = (Some(node), is_total.then_some(node));
         Ok(())
     }
@@ -389,16 +400,18 @@ impl Planner<'_> {
                 format!("{} is not supported with OVER", term.function()),
             );
         };
-        if self.cluster.is_exact()
-            && term
-                .args
-                .iter()
-                .any(|it| matches!(it.kind, TermKind::Star) && !it.args.is_empty())
+        if term
+            .args
+            .iter()
+            .any(|it| matches!(it.kind, TermKind::Star) && !it.args.is_empty())
         {
-            return fail(
-                term.position,
-                "a job cannot aggregate table.*; name a column of that table",
-            );
+            if self.cluster.is_exact() {
+                return fail(
+                    term.position,
+                    "a job cannot aggregate table.*; name a column of that table",
+                );
+            }
+            self.note_count_of_table();
         }
         let mut args = self.bind_all(
             scope,
@@ -409,6 +422,7 @@ impl Planner<'_> {
         if let (Reducer::Count, true, [value]) = (reducer, call.distinct, &mut args[..]) {
             *value = self.key(value.clone(), false).at(term.position)?;
         }
+        self.note_aggregate(term, reducer, &args);
         let widened = self
             .widen((&call.name, reducer), &mut args)
             .at(term.position)?;
@@ -474,14 +488,12 @@ impl Planner<'_> {
         key_count: usize,
         mut calls: Vec<Aggregate>,
         hint_ms: Option<i64>,
-    ) -> usize {
+    ) -> Result<usize, String> {
         let (mut items, width) = (self.identity(input), key_count + calls.len());
         let mut spelled = Vec::new();
         for at in 0..key_count {
             let (original, moved) = (items[at].clone(), items.len());
-            items[at].1 = self
-                .key(original.1.clone(), false)
-                .expect("all types have equality");
+            items[at].1 = self.key(original.1.clone(), false)?;
             let data_type = original.1.data_type.clone();
             if items[at].1 != original.1 && SourceType::within(&data_type).is_some() {
                 let arguments = calls.iter_mut().flat_map(|call| &mut call.arguments);
@@ -498,13 +510,13 @@ impl Planner<'_> {
         };
         let groups = self.aggregate_by_encoding(input, key_count, calls, hint_ms);
         if spelled.is_empty() {
-            return groups;
+            return Ok(groups);
         }
         let mut items = self.identity(groups);
         for (at, (_, spelling)) in spelled.into_iter().zip(items.split_off(width)) {
             items[at].1 = spelling;
         }
-        self.project(groups, items)
+        Ok(self.project(groups, items))
     }
 
     pub(super) fn aggregate_by_encoding(
@@ -540,7 +552,7 @@ impl Planner<'_> {
         self.add(node)
     }
 
-    pub(super) fn distinct(&mut self, input: usize) -> usize {
+    pub(super) fn distinct(&mut self, input: usize) -> Result<usize, String> {
         self.aggregate(input, self.width(input), Vec::new(), None)
     }
 }

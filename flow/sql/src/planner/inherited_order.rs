@@ -22,10 +22,13 @@ impl Planner<'_> {
         let mut scope = self.scope_of(node);
         if let Some(sorted) = self.sorted.take()
             && sorted.width == self.width(node)
-            && self.cluster.is_exact()
             && self.cluster.rules == Rules::Query
         {
-            (scope.node, scope.order) = (Some(sorted.node), sorted.keys);
+            if self.cluster.is_exact() {
+                (scope.node, scope.order) = (Some(sorted.node), sorted.keys);
+            } else {
+                scope.has_lost_order = true;
+            }
         }
         scope
     }

@@ -1,6 +1,6 @@
 //! Plans the write to a sink table.
 
-use flow_expr::{Expr, source_types, standard};
+use flow_expr::{Expr, numeric, source_types, standard};
 use flow_model::{Changelog, DataType, Options, SourceType};
 use flow_plan::{Column, Keyed, Operator, Position, Sink, Table};
 
@@ -9,6 +9,7 @@ use super::bind::Scope;
 use super::constraints::{nested_condition, with_checked_length, with_nested_lengths};
 use super::rewrite::null;
 use crate::ast::{Name, Term};
+use crate::length::is_plain_numeric;
 use crate::{At, KEY_COLUMN, Result, fail};
 
 impl Planner<'_> {
@@ -57,8 +58,15 @@ impl Planner<'_> {
     }
 
     /// Returns a column of the latest result for a table of the cluster. As in PostgreSQL, a `char(n)`
-    /// loses its blanks on the way. A whole `numeric` fits a `BIGINT` of any table.
-    fn inserted(&self, table: &Name, input: usize, at: usize, to: &DataType) -> Result<Expr> {
+    /// loses its blanks on the way. A whole `numeric` fits a `BIGINT` of any table. Rounding to the
+    /// target's places can be a loss of digits only if that column has no scale of its own.
+    fn inserted(
+        &self,
+        (table, target): (&Name, &str),
+        input: usize,
+        at: usize,
+        to: &DataType,
+    ) -> Result<Expr> {
         let (mut value, name) = (self.column(input, at), &self.node(input).columns[at].name);
         let mut types = self.cluster.result_types.iter();
         if self.cluster.is_exact()
@@ -76,6 +84,18 @@ impl Planner<'_> {
         {
             let checked = standard::cast(value.clone(), to, None).at(table.position)?;
             return Ok(checked.unwrap_or(value));
+        } else if self.cluster.keeps_decimals()
+            && matches!(to, DataType::Decimal(..))
+            && (value.data_type.is_approximate()
+                || matches!(value.data_type, DataType::Decimal(_, scale) if scale > to.scale()))
+        {
+            let sources = self.definition(table)?.source_types;
+            let source = sources.iter().find(|it| it.0 == target).map(|it| &it.1);
+            let has_own_scale = self.is_declared(table) || self.is_topic(table);
+            if !has_own_scale && is_plain_numeric(to, source) {
+                let cast = flow_expr::assign(value, to).at(table.position)?;
+                return Ok(numeric::storing(cast));
+            }
         }
         Ok(value)
     }
@@ -137,7 +157,8 @@ impl Planner<'_> {
             let (to, settings) = (&declared.data_type, &self.plan.settings);
             let plain = from.map_or_else(|| null(to), |from| self.column(input, from));
             uncut.extend(flow_expr::assign(plain, to).map(|value| (column.name.clone(), value)));
-            let value = from.map(|from| self.inserted(name, input, from, to));
+            let value =
+                from.map(|from| self.inserted((name, column.name.as_str()), input, from, to));
             let value = flow_expr::assign(value.transpose()?.unwrap_or_else(|| null(to)), to);
             // Flink casts unless the declared lengths say that the value fits, whatever its real
             // length.

@@ -9,6 +9,7 @@ mod catalog;
 mod clock;
 mod cluster;
 mod constraints;
+mod departures;
 mod dialect;
 mod flink_functions;
 mod frames;
@@ -284,6 +285,9 @@ impl<'a> Planner<'a> {
         plan.find_views(&self.cluster.exact_sinks, &|it| {
             it.options.get(crate::OWNS_TOPIC).is_some()
         });
+        if self.cluster.departures.are_found {
+            plan.set_departs_from_query();
+        }
         for (path, entry) in &self.catalog {
             if let catalog::Entry::Table(table) = entry {
                 for (column, source) in &table.source_types {

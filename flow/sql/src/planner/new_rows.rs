@@ -10,7 +10,7 @@ use super::bind::Scope;
 use super::cluster::Rules;
 use super::scales::has_variable_scale;
 use crate::ast::{Name, Term, TermKind};
-use crate::length::{PLAIN_NUMERIC, check_places};
+use crate::length::{PLAIN_NUMERIC, check_digits, check_places, is_plain_numeric};
 use crate::{Access, At, KEY_COLUMN, Result, fail};
 
 /// Rounds to these places of a second. PostgreSQL rounds a half away from the year 2000.
@@ -137,6 +137,10 @@ fn evaluated(expr: &Expr) -> Option<Expr> {
     Some(Expr::literal(value, expr.data_type.clone()))
 }
 
+fn has_column(expr: &Expr) -> bool {
+    matches!(expr.kind, ExprKind::Column(_)) || expr.children().iter().any(has_column)
+}
+
 /// Whether a literal has lost its fraction to an integer, or its magnitude or an integer's digits
 /// to a floating-point type.
 fn is_changed(given: &Expr, stored: &Expr) -> bool {
@@ -237,9 +241,16 @@ impl Planner<'_> {
                 if !is_topic {
                     let mut sources = definition.source_types.iter();
                     let source = sources.find(|it| it.0 == column.text).map(|it| &it.1);
-                    for constant in constants(term) {
-                        check_places(&column.text, &cell.data_type, source, &constant)
+                    let constants = constants(term);
+                    for constant in &constants {
+                        check_places(&column.text, &cell.data_type, source, constant)
                             .at(term.position)?;
+                    }
+                    if constants.is_empty()
+                        && is_plain_numeric(&cell.data_type, source)
+                        && let Some(estimate) = self.nearest_double(term)
+                    {
+                        check_digits(&column.text, &estimate).at(term.position)?;
                     }
                 }
                 if let Some(length) = definition.lengths.get(&column.text) {
@@ -285,6 +296,18 @@ impl Planner<'_> {
             );
         }
         Ok(stored)
+    }
+
+    /// Returns a number as it is before a `numeric` without a scale rounds it.
+    fn nearest_double(&mut self, term: &Term) -> Option<Value> {
+        if matches!(&term.kind, TermKind::Cast(to, _) if to.summary == PLAIN_NUMERIC) {
+            return self.nearest_double(&term.args[0]);
+        }
+        let zone = self.plan.settings.zone;
+        let given = self.unconverted(term, &DataType::Double).ok()?;
+        let double = convert(given, &DataType::Double, zone).ok();
+        let double = double.filter(|it| !has_column(it))?;
+        double.eval(&[], &mut Context::new(zone, 0)).ok()
     }
 
     fn unconverted(&mut self, term: &Term, to: &DataType) -> Result<Expr> {

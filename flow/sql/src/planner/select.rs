@@ -77,12 +77,15 @@ impl Planner<'_> {
             node,
             width,
             order: keys,
+            has_lost_order,
             ..
-        } = match query.tokens.as_ref().filter(|_| self.cluster.is_exact()) {
-            Some(tokens) => self.with_folded_aliases(query, tokens),
-            None => self.subquery(query, None),
+        } = match &query.tokens {
+            Some(tokens) if self.cluster.rules != Rules::Flink => {
+                self.with_folded_aliases(query, tokens)
+            }
+            _ => self.subquery(query, None),
         }?;
-        self.sorted = (!keys.is_empty()).then_some(Sorted { node, width, keys });
+        self.sorted = (has_lost_order || !keys.is_empty()).then_some(Sorted { node, width, keys });
         Ok(self.truncate(node, width))
     }
 
@@ -112,15 +115,16 @@ impl Planner<'_> {
             }
             body => self.body(body, &query.order, query.position, outer)?,
         };
-        let skips_total = self.cluster.is_exact() && (query.limit == Some(0) || query.offset > 0);
-        let empty_result = self
-            .empty_result(&scope, &items, query.position)?
-            .filter(|_| !skips_total);
+        let skips_total = query.limit == Some(0) || query.offset > 0;
+        let empty_result = self.empty_result(&scope, &items, query.position)?;
+        self.note_departure(skips_total && empty_result.is_some());
+        let empty_result = empty_result.filter(|_| !(skips_total && self.cluster.is_exact()));
         let (width, mut columns) = (items.len(), Vec::new());
         let distinct_on = match &query.body {
             Body::Select(select) => &select.distinct_on[..],
             _ => &[],
         };
+        let is_ranked = query.limit.is_some() || !distinct_on.is_empty();
         for term in query.order.iter().map(|it| &it.term).chain(distinct_on) {
             columns.push(match result_column(&items[..width], term) {
                 Some(column)
@@ -134,11 +138,13 @@ impl Planner<'_> {
                 Some(column) => column,
                 None => {
                     let choice = match &query.body {
-                        Body::Select(select) if self.cluster.is_exact() => {
+                        Body::Select(select) if self.cluster.rules != Rules::Flink => {
                             named_choice(select, term)
                         }
                         _ => None,
                     };
+                    self.note_departure(is_ranked && choice.is_some());
+                    let choice = choice.filter(|_| self.cluster.is_exact());
                     let expr = self.bind(&mut scope, choice.unwrap_or(term))?;
                     self.place(scope.rows(query.position)?, &mut items, expr)
                 }
@@ -149,6 +155,7 @@ impl Planner<'_> {
         let mut distinct_keys = columns.split_off(query.order.len());
         let mut order = sort_keys(&query.order, &columns);
         if order.is_empty() {
+            self.note_departure(is_ranked && scope.has_lost_order);
             order.clone_from(&scope.order);
             for key in &mut order {
                 key.column = self.place(rows, &mut items, self.column(rows, key.column));
@@ -160,7 +167,6 @@ impl Planner<'_> {
                 .at(query.position)?;
             *column = self.place(rows, &mut items, key);
         }
-        let is_ranked = query.limit.is_some() || !distinct_on.is_empty();
         if is_ranked || self.plan.settings.batch || self.cluster.is_finite {
             for SortKey { column, .. } in &mut order {
                 let key = self
@@ -223,6 +229,7 @@ impl Planner<'_> {
             correlation,
             empty_result,
             order,
+            has_lost_order: scope.has_lost_order,
         })
     }
 
@@ -282,7 +289,7 @@ impl Planner<'_> {
                 let correlation = self.expose(&scope, rows, &mut items);
                 correlation_columns(&correlation, position)?;
                 let node = self.project(rows, items);
-                let node = self.distinct(node);
+                let node = self.distinct(node).at(position)?;
                 return Ok((
                     Scope {
                         correlation,
@@ -332,7 +339,11 @@ impl Planner<'_> {
                     .map(|part| self.part(part, position))
                     .collect::<Result<Vec<_>>>()?;
                 let union = self.union(&inputs).at(position)?;
-                if *all { union } else { self.distinct(union) }
+                if *all {
+                    union
+                } else {
+                    self.distinct(union).at(position)?
+                }
             }
         };
         Ok((self.scope_of(node), self.identity(node)))
@@ -386,6 +397,7 @@ impl Planner<'_> {
     }
 
     pub(super) fn values(&mut self, rows: Vec<Vec<Expr>>) -> Result<usize, String> {
+        self.note_union(&rows, false);
         let rows = unify_columns(rows, self)?
             .into_iter()
             .map(|row| flow_expr::call("ROW", row))
@@ -421,18 +433,13 @@ impl Planner<'_> {
                 .try_fold(inputs[0], |left, right| self.union(&[left, *right]));
         }
         self.note_scales_of_union(inputs);
-        let rows = unify_columns(
+        let rows = Vec::from_iter(
             inputs
                 .iter()
-                .map(|input| {
-                    self.identity(*input)
-                        .into_iter()
-                        .map(|item| item.1)
-                        .collect()
-                })
-                .collect(),
-            self,
-        )?;
+                .map(|input| Vec::from_iter(self.identity(*input).into_iter().map(|item| item.1))),
+        );
+        self.note_union(&rows, true);
+        let rows = unify_columns(rows, self)?;
         let names: Vec<_> = self
             .identity(inputs[0])
             .into_iter()

@@ -28,7 +28,7 @@ impl Planner<'_> {
             ..Aggregate::new(Reducer::Count, Vec::new(), DataType::BigInt)
         });
         let union = self.union(&tagged)?;
-        let counted = self.aggregate(union, width, counts.into(), None);
+        let counted = self.aggregate(union, width, counts.into(), None)?;
         let [left, right] = [0, 1].map(|side| self.column(counted, width + side));
         let zero = Expr::literal(0_i64.into(), DataType::BigInt);
         let copies = match (operator, all) {

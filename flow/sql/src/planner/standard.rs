@@ -160,7 +160,8 @@ impl Planner<'_> {
         // What a window drops as late depends on timing anyway, so its statement may read the
         // clock.
         let is_timed = self.cluster.rules == Rules::Stream && CLOCKS.contains(&name);
-        if !is_timed && !is_only_in_streams(name) {
+        let is_drawn = self.cluster.may_be_random && matches!(name, "RAND" | "UUID");
+        if !is_timed && !is_drawn && !is_only_in_streams(name) {
             self.allow_difference(|| format!("{name}({types})"))?;
         }
         Ok(bound)
@@ -170,7 +171,12 @@ impl Planner<'_> {
         let value = source_types::text(value)?;
         if self.cluster.rules != Rules::Flink {
             let agreed = standard::cast(value.clone(), &to.data_type, to.length)?;
+            let drops_places = self.cluster.keeps_decimals()
+                && numeric::may_be_rounded(&value.data_type)
+                && to.data_type.digits().is_some()
+                && to.data_type.scale() < value.data_type.scale();
             match agreed.filter(|_| !or_null) {
+                Some(cast) if drops_places => return Ok(numeric::rounding(cast)),
                 Some(cast) => return Ok(cast),
                 None => self.allow_difference(|| {
                     let name = if or_null { "TRY_CAST" } else { "CAST" };

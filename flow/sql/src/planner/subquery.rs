@@ -25,6 +25,8 @@ pub(super) struct Subquery {
     /// partners.
     pub(super) empty_result: Option<Vec<Expr>>,
     pub(super) order: Vec<SortKey>,
+    /// See [`Scope::has_lost_order`].
+    pub(super) has_lost_order: bool,
 }
 
 fn is_outer(column: usize) -> bool {
@@ -190,7 +192,7 @@ impl Planner<'_> {
         };
         let is_null = |expr: &Expr| flow_expr::call("IS NULL", vec![expr.clone()]).ok();
         let kinds = self.project(test.right, vec![("is_null".to_owned(), is_null(other)?)]);
-        let kinds = self.distinct(kinds);
+        let kinds = self.distinct(kinds).ok()?;
         let is_unknown =
             flow_expr::call("OR", vec![is_null(value)?, self.column(kinds, 0)]).ok()?;
         let unequal = self.correlate(rows, test.right, JoinKind::Anti, &test.equalities);
@@ -335,6 +337,10 @@ impl Planner<'_> {
                 ),
             );
         }
+        for (index, value) in values.iter().enumerate() {
+            let operands = [value.clone(), self.column(subquery.node, index)];
+            self.note_departure(super::departures::compare_otherwise(&operands));
+        }
         let equal = |(index, value)| {
             let operands = vec![
                 renumber(value, |column| OUTER + column),
@@ -412,7 +418,7 @@ impl Planner<'_> {
             if let Some(empty) = &mut subquery.empty_result {
                 empty.truncate(1);
             }
-            subquery = self.single_valued(subquery, &keys);
+            subquery = self.single_valued(subquery, &keys).at(position)?;
         }
         let (joined, mut results) = self.append_results(rows, &subquery).at(position)?;
         scope.node = Some(joined);
@@ -424,7 +430,7 @@ impl Planner<'_> {
 
     /// Makes a second row for the same keys an error. Under exact rules, the result has the number of
     /// rows as its second column, so that only a row which reads the value fails.
-    fn single_valued(&mut self, subquery: Subquery, keys: &[usize]) -> Subquery {
+    fn single_valued(&mut self, subquery: Subquery, keys: &[usize]) -> Result<Subquery, String> {
         let columns = self.identity(subquery.node);
         let items = keys
             .iter()
@@ -441,7 +447,7 @@ impl Planner<'_> {
             false => vec![call(Reducer::SingleValue)],
         };
         let width = calls.len();
-        let grouped = self.aggregate(input, keys.len(), calls, None);
+        let grouped = self.aggregate(input, keys.len(), calls, None)?;
         let mut items = self.identity(grouped);
         items.rotate_right(width);
         let moved = |column| {
@@ -449,7 +455,7 @@ impl Planner<'_> {
                 .position(|key| *key == column)
                 .map_or(column, |index| index + width)
         };
-        Subquery {
+        Ok(Subquery {
             node: self.project(grouped, items),
             correlation: subquery
                 .correlation
@@ -459,7 +465,7 @@ impl Planner<'_> {
             width,
             order: Vec::new(),
             ..subquery
-        }
+        })
     }
 
     /// Joins `rows` with a subquery that has at most one row for each, and returns its results over

@@ -86,18 +86,19 @@ pub(super) async fn states_after_backfill(client: &Client, topic: &str) -> Resul
 /// The kinds of caveats that a table has. A job that has only stopped is none of them, since it leaves the
 /// rows at least as current as they were at a query's start.
 #[derive(Clone, Copy)]
-pub(super) struct Defects([bool; 6]);
+pub(super) struct Defects([bool; 7]);
 
 impl Defects {
     pub(super) fn of<'a>(caveats: impl Iterator<Item = &'a Caveats>) -> Self {
-        let mut kinds = [false; 6];
+        let mut kinds = [false; 7];
         for it in caveats {
             kinds[0] |= it.incomplete.is_some();
             kinds[1] |= it.has_set_aside;
             kinds[2] |= it.lacks_expired_rows;
             kinds[3] |= it.is_outdated;
             kinds[4] |= !it.suspected_losses.is_empty();
-            kinds[5] |= it.keeps_rounding_errors || it.compares_as_text;
+            kinds[5] |= it.computes_otherwise || it.compares_as_text;
+            kinds[6] |= it.has_lost_digits;
         }
         Self(kinds)
     }
@@ -302,8 +303,9 @@ impl Chain {
                 has_set_aside,
                 lacks_expired_rows,
                 is_outdated,
-                keeps_rounding_errors,
+                computes_otherwise,
                 compares_as_text,
+                has_lost_digits,
                 suspected_losses,
             } = caveats;
             notices.extend(incomplete.map(|it| {
@@ -329,8 +331,8 @@ impl Chain {
             }
             let faults = [
                 (
-                    keeps_rounding_errors,
-                    "a corrected value can stay in a sum or an average",
+                    computes_otherwise,
+                    "a corrected value can stay in a sum or an average, or a part of the query has another meaning",
                 ),
                 (
                     compares_as_text,
@@ -345,6 +347,12 @@ impl Chain {
                     faults.join(", and ")
                 ));
             }
+            notices.extend(has_lost_digits.then(|| {
+                format!(
+                    "table `{table}` may differ from its query, because {job} has rounded a tiny decimal to zero or to a few digits; \
+                    this notice lasts until that job is rebuilt: cast the operands to double precision, or round() the step that gives the tiny number"
+                )
+            }));
             notices.extend(suspected_losses.iter().map(|it| {
                 let it = if names_all {
                     it

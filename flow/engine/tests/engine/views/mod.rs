@@ -73,12 +73,16 @@ impl Cluster {
     }
 
     fn plan(self, query: &str) -> Result<Plan, String> {
-        let (own, script) = (Arc::new(self), format!("CREATE TABLE v AS {query}"));
+        self.plan_script(&format!("CREATE TABLE v AS {query}"))
+    }
+
+    fn plan_script(self, script: &str) -> Result<Plan, String> {
+        let own = Arc::new(self);
         let cluster = InCluster {
             catalog: own.clone(),
             result_table: None,
         };
-        flow_sql::plan_in_cluster(&script, Zone::UTC, &*own, None, Some(cluster))
+        flow_sql::plan_in_cluster(script, Zone::UTC, &*own, None, Some(cluster))
             .map_err(|errors| errors[0].message.clone())
     }
 }

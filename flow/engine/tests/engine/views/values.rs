@@ -4,6 +4,7 @@ use flow_engine::InputState;
 use flow_model::{DataType, SourceType, Value, exact};
 
 use super::{Cluster, NUMBERS, View};
+use crate::job::{Job, row};
 
 #[test]
 fn an_error_lasts_as_long_as_a_committed_row_causes_it() {
@@ -209,6 +210,79 @@ fn decimals_are_exact_again_after_an_overflow() {
         view.set("t", id, &[Value::Decimal(cents)]);
     }
     assert_eq!(view.commit(), "12.58,4.19333333333333330000");
+}
+
+#[test]
+fn a_view_tells_when_its_places_leave_too_little_of_a_number() {
+    // The column has 20 places, so the exponent 8 gives 1e-12.
+    for (query, exponent, is_told) in [
+        ("SELECT x * x FROM t", 8, true),
+        ("SELECT x * x FROM t", 10, false),
+        ("SELECT x / 3000 FROM t", 8, true),
+        ("SELECT x / 1000 FROM t", 8, false),
+        ("SELECT x / 3 FROM t", 8, false),
+        ("SELECT sum(x * x) FROM t", 8, true),
+        (
+            "SELECT id FROM (SELECT id, x * x AS y FROM t) z WHERE y > 0",
+            8,
+            true,
+        ),
+        (
+            "SELECT a.id FROM t a JOIN t b ON a.id = b.id AND a.x * b.x > 0",
+            8,
+            true,
+        ),
+        ("SELECT avg(x) FROM t", 0, true),
+        ("SELECT avg(x) FROM t", 20, false),
+        ("SELECT x::double precision * x FROM t", 8, false),
+        ("SELECT CAST(x * x + x AS DECIMAL(9, 2)) FROM t", 8, false),
+        ("SELECT CAST(x * x AS INT) FROM t", 8, false),
+        ("SELECT CAST(x * x * 1000 AS DECIMAL(9, 2)) FROM t", 8, true),
+    ] {
+        for threads in [1, 3] {
+            let mut view = View::new("x DECIMAL(38, 20)", query);
+            view.job.abort(threads);
+            for (id, digits) in (0..).zip([10_i128.pow(exponent), 0, 0]) {
+                view.set("t", id, &[Value::Decimal(digits)]);
+            }
+            view.commit();
+            let engine = &view.job.engine;
+            assert_eq!(engine.blocking_error(), None, "{query}");
+            assert_eq!(engine.has_lost_digits(), is_told, "{query} {exponent}");
+        }
+    }
+}
+
+#[test]
+fn an_insert_tells_when_a_numeric_without_a_scale_keeps_too_little() {
+    let (plain, fixed) = ("x DECIMAL(38, 18)", "x DECIMAL(30, 18)");
+    for (column, value, is_told) in [
+        (plain, "x * x", true),
+        (plain, "x / 10000000", true),
+        (plain, "x::double precision * x", true),
+        (plain, "x / 1000", false),
+        (plain, "(x + 1) / 3", false),
+        (plain, "CAST(x * x AS DECIMAL(38, 18))", false),
+        // The product itself is rounded to 20 places, before the column rounds it.
+        (fixed, "x * x", true),
+        (fixed, "x / 10000000", false),
+    ] {
+        let script = format!("INSERT INTO u SELECT id, {value} FROM t");
+        let mut view = View::of_plan(Cluster::new(column).plan_script(&script).expect(value));
+        // This is 1e-12.
+        view.set("t", 1, &[Value::Decimal(1_000_000)]);
+        assert!(view.commit().starts_with("1,"), "{column}: {value}");
+        let has_lost_digits = view.job.engine.has_lost_digits();
+        assert_eq!(has_lost_digits, is_told, "{column}: {value}");
+    }
+}
+
+#[test]
+fn flinks_rounding_is_no_loss() {
+    let mut job = Job::new("SELECT CAST(v AS DECIMAL(38, 20)) / 3000000000000000000 FROM a");
+    job.push("a", &[row(1, 1, 0)]);
+    assert_eq!(job.finish().len(), 1);
+    assert!(!job.engine.has_lost_digits());
 }
 
 #[test]

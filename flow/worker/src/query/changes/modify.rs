@@ -99,18 +99,21 @@ impl Change {
 
         let fields = Vec::from_iter(table.columns.iter().map(Column::field));
         let key = Vec::from_iter(table.primary_key.iter().map(|at| fields[*at].clone()));
-        let mut lengths = Vec::new();
+        let (mut lengths, mut plain) = (Vec::new(), Vec::new());
         for (at, constants) in statement.constants(&fields)?.into_iter().enumerate() {
             let (column, data_type) = (&fields[at].name, &fields[at].data_type);
             let declared = source_types.get(column).map(String::as_str);
             lengths.extend(declared.and_then(Length::parse).map(|it| (at, it)));
             let source = declared.and_then(SourceType::parse);
+            if kind.adds() && flow_sql::is_plain_numeric(data_type, source.as_ref()) {
+                plain.push(at);
+            }
             for constant in constants {
                 flow_sql::check_places(column, data_type, source.as_ref(), constant)
                     .map_err(Error::invalid)?;
             }
         }
-        let (notices, mut chunks) = statement.rows(engine, &fields, &key, zone).await?;
+        let (notices, mut chunks) = statement.rows(engine, &fields, &key, &plain, zone).await?;
         notices
             .iter()
             .for_each(|it| self.notice(format!("warning: {it}")));
@@ -118,6 +121,9 @@ impl Change {
         while let Some(chunk) = chunks.try_next().await? {
             let mut rows = Vec::new();
             for mut values in chunk {
+                for (at, estimate) in plain.iter().zip(values.drain(fields.len() + key.len()..)) {
+                    flow_sql::check_digits(&fields[*at].name, &estimate).map_err(Error::invalid)?;
+                }
                 let old_key = values.split_off(fields.len());
                 if kind.adds() {
                     fit_row(&table, &lengths, &mut values, &old_key).map_err(Error::invalid)?;

@@ -312,6 +312,29 @@ fn commit(plan: &Arc<Plan>, store: &Arc<Memory>, rows: Vec<Row>, now: i64) -> Ve
     engine.take_output(0)
 }
 
+#[test]
+fn a_function_loses_digits_only_if_its_tiny_result_is_kept() {
+    for (expression, is_told) in [
+        ("exp(x * -1.0)", true),
+        ("exp(x * -0.14)", true),
+        ("exp(-300.0)", true),
+        ("exp(x * -0.01)", false),
+        ("exp(x * -1.0) > 0", false),
+        ("round(exp(x * -1.0), 9)", false),
+        ("CAST(exp(x * -1.0) AS numeric(9, 2))", false),
+        ("exp(-x::double precision)", false),
+    ] {
+        let plan = Arc::new(plan(&format!("SELECT {expression} FROM t")).unwrap());
+        let mut engine = Engine::new(plan, Arc::new(Memory::default()), 1, 0).unwrap();
+        let mut values = vec![Value::Null; 5];
+        values[0] = 300_i64.into();
+        engine.push(0, "0", vec![Row::insert(values)], 0).unwrap();
+        engine.finish_epoch(0).unwrap();
+        assert_eq!(engine.take_output(0).len(), 1, "{expression}");
+        assert_eq!(engine.has_lost_digits(), is_told, "{expression}");
+    }
+}
+
 /// The values are those of PostgreSQL 15. Queries refuse most of these, so `everyday` cannot have them.
 #[test]
 fn rare_shapes_have_the_values_of_postgres_or_are_refused_with_a_form_that_has() {
@@ -449,7 +472,7 @@ fn a_row_crosses_a_bound_again_when_the_calendar_steps_back() {
             for change in commit(&plan, &store, std::mem::take(&mut rows), now) {
                 is_shown = change.kind.adds();
             }
-            let expected = holds(&[&[made.clone(), Value::millis(now)]]).unwrap();
+            let expected = holds(&[&[made.clone(), Value::millis(now)]], &mut false).unwrap();
             assert_eq!(is_shown, expected.is_true(), "{query} at {now}");
             results.push(is_shown);
         }

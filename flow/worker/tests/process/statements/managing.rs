@@ -262,6 +262,9 @@ fn tables_and_plain_views_have_the_values_of_postgresql_or_refuse() {
         INSERT INTO d VALUES (1, CAST(0.1234567890123456789 AS NUMERIC(38, 18)), 0.1234567890123456789), (2, 1.5, 0)
         UPDATE d SET n = CAST(-0.1234567890123456789 AS NUMERIC(38, 18)), fixed = 0.9876543210987654321 WHERE id = 2
         SELECT * FROM d ORDER BY id
+        INSERT INTO d VALUES (4, 1e-9 * 1e-9, 1e-12 * 1e-12), (5, CAST(1e-12 * 1e-12 AS NUMERIC(38, 18)) + 1, 0)
+        UPDATE d SET n = n / 3, fixed = n * 1e-24 WHERE id = 1
+        SELECT id, round(n, 18), fixed FROM d WHERE id IN (1, 4, 5) ORDER BY id
         SELECT string_agg(s, ',' ORDER BY n) FROM a");
     for sql in script.lines() {
         assert_eq!(ours.sql(sql), theirs.sql(sql), "{sql}");
@@ -294,6 +297,15 @@ fn tables_and_plain_views_have_the_values_of_postgresql_or_refuse() {
             "cast it to NUMERIC(38, 18)",
         ),
         ("UPDATE d SET n = '1e-19'::numeric", "holds 18 places"),
+        ("UPDATE d SET n = n * 1e-12 * 1e-12", "holds 18 places"),
+        (
+            "INSERT INTO d VALUES (3, 1e-12 * 1e-12, 0)",
+            "holds 18 places",
+        ),
+        (
+            "INSERT INTO d VALUES (3, (1e-15 / 3)::numeric, 0)",
+            "holds 18 places",
+        ),
         ("SELECT md5((id, k)::text) FROM a", "concat_ws"),
         ("SELECT n::text FROM a", "trim_scale"),
         ("SELECT '$' || fee FROM total", "trim_scale"),
@@ -327,6 +339,10 @@ fn tables_and_plain_views_have_the_values_of_postgresql_or_refuse() {
     cluster.workspace.write("constants.sql", job);
     cluster.flow("deploy constants.sql").succeeds();
     cluster.becomes("SELECT s FROM c WHERE n = 1.5", "job\n");
+    let job = "CREATE TABLE drawn AS SELECT uuid() AS id, rand() AS r, CAST(2.7 AS INT) AS n";
+    cluster.workspace.write("drawn.sql", job);
+    cluster.flow("deploy drawn.sql").succeeds();
+    cluster.becomes("SELECT length(id), r < 1, n FROM drawn", "36|t|3\n");
     let declaration = ours.sql("SHOW CREATE TABLE a");
     cluster
         .shell(&format!("{declaration}; EXPLAIN SELECT s FROM a"))

@@ -35,6 +35,16 @@ struct Cluster {
 impl Cluster {
     fn start(settings: &str) -> Self {
         let ((broker, http), workspace) = (crate::registry::start(settings), Workspace::new(""));
+        Self::with_worker(broker, workspace, http)
+    }
+
+    /// Stops its worker, and starts another.
+    fn restarted(self) -> Self {
+        self.worker.stops();
+        Self::with_worker(self.broker, self.workspace, self.http)
+    }
+
+    fn with_worker(broker: Broker, workspace: Workspace, http: String) -> Self {
         let worker = workspace.flow(&format!(
             "worker --postgres-writes on --console on -b {}",
             broker.address

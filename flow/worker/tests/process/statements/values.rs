@@ -93,7 +93,9 @@ fn captured_values_keep_their_meaning_in_queries_and_views() {
 
     cluster.workspace.write("views.sql", &script);
     cluster.flow("deploy views.sql").succeeds();
-    cluster.becomes("SELECT max(e) FROM v6", "high\n");
+    // One of the job's views sums exp(-300), which has no digit in the places of a view.
+    let advice = "cast the operands to double precision";
+    cluster.becomes_with_notice("SELECT max(e) FROM v6", "high\n", advice);
     let await_views = || {
         for (number, query) in queries.iter().enumerate() {
             let expected = comparable(&theirs.sql(query));
@@ -103,6 +105,20 @@ fn captured_values_keep_their_meaning_in_queries_and_views() {
         }
     };
     await_views();
+
+    // The notice follows the replay of each new version.
+    let count_positive = |weight: &str| {
+        let query = format!("SELECT count(*) FROM (SELECT {weight} AS w FROM t) x WHERE w > 0");
+        let view = format!("CREATE OR REPLACE MATERIALIZED VIEW positive AS {CAPTURED} {query}");
+        cluster.psql(&view).succeeds();
+        format!("{}\n", theirs.sql(&query))
+    };
+    let (read, advised) = ("SELECT * FROM positive", "exp(-u::double precision)");
+    cluster.becomes(read, &count_positive(advised));
+    let expected = count_positive("exp(-u)");
+    cluster.becomes_with_notice(read, "3\n", advice);
+    count_positive(advised);
+    cluster.becomes(read, &expected);
 
     let is_told = || {
         let mut query = cluster.psql(&format!("SELECT * FROM v{}", queries.len() - 1));
@@ -114,6 +130,36 @@ fn captured_values_keep_their_meaning_in_queries_and_views() {
     theirs.sql("UPDATE t SET n = 4, f = 1, m = 'Bob', e = 'medium' WHERE id < 3; DELETE FROM t WHERE id = 2");
     await_views();
     wait_until("the notice is gone", || !is_told());
+
+    // The new row loses no digits, so the restarted job has the notice from its state.
+    drop(ours);
+    let cluster = cluster.restarted();
+    theirs.sql("INSERT INTO t (id, c) VALUES (6, 'paid')");
+    cluster.becomes_with_notice("SELECT id FROM v0 ORDER BY id", "1\n3\n6\n", advice);
+}
+
+#[test]
+fn a_savepoint_passes_on_the_notice_of_lost_digits() {
+    let (cluster, notice) = (Cluster::start(""), "has rounded a tiny decimal");
+    cluster
+        .psql("CREATE TABLE t (n NUMERIC); INSERT INTO t VALUES (0.000000000001)")
+        .succeeds();
+    let deploy = |value: &str, flags: &str| {
+        let script = format!("CREATE TABLE sums AS SELECT count(*) AS c, sum({value}) AS v FROM t");
+        cluster.workspace.write("job.sql", script);
+        cluster.flow(&format!("deploy job.sql {flags}")).succeeds();
+    };
+    deploy("n * n", "");
+    cluster.becomes_with_notice("SELECT c FROM sums", "1\n", notice);
+    cluster.flow("savepoint create job s").succeeds();
+
+    deploy("n / 1", "--reset");
+    cluster.becomes("SELECT c FROM sums", "1\n");
+
+    // The only row that the job reads again loses no digits.
+    cluster.psql("INSERT INTO t VALUES (1)").succeeds();
+    deploy("n * n", "--from-savepoint s --allow-drop");
+    cluster.becomes_with_notice("SELECT c FROM sums", "2\n", notice);
 }
 
 #[test]
@@ -246,8 +292,12 @@ fn captured_types_are_refused_where_they_differ_from_text() {
     const ID: &str = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
     let upper = ID.to_uppercase();
     let server = Postgres::start(&format!(
-        "CREATE TABLE t (id uuid PRIMARY KEY, s text, c char(3), v varchar, ip inet, opens timetz);
-        INSERT INTO t VALUES ('{ID}', '{upper}', 'a', 'a ', '10.0.0.1', '10:00+02')"
+        "CREATE TYPE loose AS (n numeric);
+        CREATE TYPE fixed AS (n numeric(4, 2), s text);
+        CREATE TABLE t (id uuid PRIMARY KEY, s text, c char(3), v varchar, ip inet, opens timetz,
+            r numrange, l loose, f fixed, i int4range, z tstzrange, b bit(2));
+        INSERT INTO t VALUES ('{ID}', '{upper}', 'a', 'a ', '10.0.0.1', '10:00+02',
+            '[1.0,2)', '(1.0)', '(1,a)', '[1,2]', '[2020-01-01,)', '10')"
     ));
     let cluster = Cluster::start("");
     let source = format!(
@@ -261,7 +311,7 @@ fn captured_types_are_refused_where_they_differ_from_text() {
     let run = |sql: String| cluster.psql(&sql);
     // A view passes the types on to its readers.
     run(format!(
-        "CREATE TABLE u AS {CAPTURED} SELECT id AS k, s, c, v, ip, opens FROM t"
+        "CREATE TABLE u AS {CAPTURED} SELECT id AS k, s, c, v, ip, opens, r, l, f, i, z, b FROM t"
     ))
     .succeeds();
 
@@ -289,6 +339,23 @@ fn captured_types_are_refused_where_they_differ_from_text() {
             run(format!("{start} {count} {test}")).fails_with("cast the column to text");
         }
     }
+    for query in [
+        "SELECT count(DISTINCT r) AS n FROM u",
+        "SELECT count(*) AS n FROM u GROUP BY l",
+        "SELECT count(*) AS n FROM u GROUP BY ROLLUP (r)",
+        "SELECT DISTINCT r FROM u",
+        "SELECT r FROM u INTERSECT ALL SELECT r FROM u",
+        "SELECT x.k FROM u x JOIN u y ON x.r = y.r",
+    ] {
+        for start in ["", "CREATE TABLE refused AS"] {
+            run(format!("{start} {query}")).fails_with("cast the column to text");
+        }
+    }
+    let grouped =
+        "SELECT count(*) AS n FROM (SELECT DISTINCT r::text AS t, ip, f, i, z, b FROM u) d";
+    run(format!("CREATE TABLE grouped AS {grouped}")).succeeds();
+    cluster.becomes(grouped, "1\n");
+    cluster.becomes("SELECT n FROM grouped", "1\n");
     for (at, test) in ["c = v", "c IN (SELECT v FROM u)"].iter().enumerate() {
         run(format!("{count} {test}")).fails_with("rtrim");
         cluster

@@ -67,7 +67,22 @@ SELECT json_build_object(
                     -- An array of a domain arrives as one text.
                     WHEN typname IN ('inet', 'jsonb', 'time', 'uuid', 'varchar') AND base.type < 16384 THEN typname::text
                     WHEN typcategory NOT IN ('B', 'D', 'N', 'S', 'V', 'Z') AND typname NOT IN ('bytea', 'uuid', 'json')
-                        OR typname IN ('money', 'timetz') THEN 'opaque' END
+                        OR typname IN ('money', 'timetz') THEN CASE WHEN EXISTS (
+                        -- Equal values can differ in their text if those of a part can, through domains, arrays, rows and ranges.
+                        WITH RECURSIVE held (id, typmod) AS (
+                            SELECT chain.type, chain.modifier
+                            UNION SELECT inside.id, inside.typmod FROM held JOIN pg_type AS t ON t.oid = held.id, LATERAL (
+                                SELECT t.typbasetype, t.typtypmod
+                                UNION ALL SELECT t.typelem, held.typmod WHERE t.typcategory = 'A'
+                                UNION ALL SELECT m.atttypid, m.atttypmod FROM pg_attribute AS m WHERE m.attrelid = t.typrelid AND m.attnum > 0
+                                UNION ALL SELECT r.rngsubtype, -1 FROM pg_range AS r
+                                WHERE t.oid = r.rngtypid OR t.oid::text = to_jsonb(r) ->> 'rngmultitypid'
+                            ) AS inside (id, typmod))
+                        SELECT FROM held JOIN pg_type AS t ON t.oid = held.id
+                        WHERE t.typname IN ('numeric', 'bpchar') AND held.typmod < 0
+                            -- Floats have two zeros, and shapes are equal by their size or within a tolerance.
+                            OR t.typname IN ('citext', 'interval', 'jsonb', 'float4', 'float8', 'box', 'circle', 'line', 'lseg', 'path')
+                    ) THEN 'opaque(ambiguous)' ELSE 'opaque' END END
                 FROM chain JOIN pg_type ON oid = type ORDER BY depth DESC LIMIT 1),
             'may_be_omitted', attstorage IN ('x', 'e') AND c.relreplident <> 'f',
             'is_generated', attgenerated <> '',
