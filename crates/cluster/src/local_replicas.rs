@@ -181,6 +181,9 @@ pub fn reconcile_slice<D: Disk>(
                 }
                 bequeath(shard, (group, known), (node, directories), partition);
                 held.obsolete.push(group);
+                if partition.brokers().any(|broker| broker == node) {
+                    shard.hold_successor(id);
+                }
             }
             let mut others = partition.brokers().filter(|&broker| broker != node);
             PartitionLocation::At(others.next().unwrap_or(node))
@@ -511,6 +514,30 @@ mod tests {
         let held = reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW);
         assert_eq!(held.places[0].local_group(), None);
         assert_eq!(held.obsolete, [here.places[0].local_group().unwrap()]);
+    }
+
+    #[test]
+    fn the_successor_of_a_replica_that_a_start_finds_obsolete_is_held() {
+        for is_starting in [true, false] {
+            let (mut shard, mut topic) = (shard(), topic("t", &[1]));
+            reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW);
+            shard.hold_replicas();
+            if !is_starting {
+                shard.expect_new_replicas();
+            }
+            let mut partition = topic.partitions[0].clone();
+            partition.replicas[0].id = ReplicaId(2);
+            topic.partitions = [partition].into_iter().collect();
+            let old = reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW).obsolete;
+            shard.expect_new_replicas();
+            assert_eq!(shard.awaits_successor(), is_starting);
+
+            shard.remove(old[0]);
+            let new = reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW);
+            let new = new.places[0].local_group().unwrap();
+            assert_eq!(shard.is_held(new), is_starting);
+            assert!(!shard.awaits_successor());
+        }
     }
 
     /// The journal makes a creation durable, but a removal needs a checkpoint.

@@ -77,6 +77,10 @@ impl<D: Disk> Shard<D> {
         };
         let replica = self.replicas.get_mut(&group);
         let is_passed = replica.is_some_and(|replica| replica.become_heir(config).is_ok());
+        if let Some(partition) = self.partition_of(group).filter(|_| is_passed) {
+            // The heir is held already, since it was named.
+            self.holds.successors.remove(&partition);
+        }
         self.mark_replicated(group);
         is_passed
     }

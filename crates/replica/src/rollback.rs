@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use thalweg_consensus::Group;
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
-use thalweg_model::{BrokerId, LeaderEpoch, LogIndex, Now, Offset, ReplicaId, Term};
+use thalweg_model::{
+    BrokerId, LeaderEpoch, LogIndex, Now, Offset, ReplicaId, Term, TopicPartition,
+};
 
 use crate::{Conflicts, Shard};
 
@@ -17,6 +19,8 @@ pub(crate) struct Holds {
     covers_added: bool,
     /// See [`Shard::expect_new_replicas`]. It overrides `covers_added`.
     expects_new: bool,
+    /// See [`Shard::hold_successor`].
+    pub(crate) successors: BTreeSet<TopicPartition>,
     /// Replicas that are held or catching up, and some that no longer are.
     restrained: BTreeSet<GroupId>,
     pub(crate) conflicts: Conflicts,
@@ -37,12 +41,12 @@ impl Holds {
     }
 
     /// Holds a replica that was just created if it may be missing from the disk rather than new.
-    pub(crate) fn on_created(&mut self, group: GroupId, raft: &mut Group) {
-        if self.expects_new {
-            raft.assume_current();
-        } else if self.covers_added {
+    pub(crate) fn on_created(&mut self, id: TopicPartition, group: GroupId, raft: &mut Group) {
+        if self.successors.remove(&id) || self.is_starting() {
             raft.hold();
             self.restrained.insert(group);
+        } else if self.expects_new {
+            raft.assume_current();
         }
     }
 }
@@ -55,6 +59,24 @@ impl<D: Disk> Shard<D> {
         for group in self.replicas.keys().copied().collect::<Vec<_>>() {
             self.hold_replica(group);
         }
+    }
+
+    /// Notes that the partition has another replica on this node than the one on its disk. If the
+    /// node is starting, the other one may be missing from the disk too. So it will be held, although
+    /// it is added only after the removal of the present one.
+    #[doc(hidden)]
+    pub fn hold_successor(&mut self, partition: TopicPartition) {
+        if self.holds.is_starting() {
+            self.holds.successors.insert(partition);
+        }
+    }
+
+    /// Whether a replica that will be held still waits for the removal of its predecessor.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaits_successor(&self) -> bool {
+        let mut partitions = self.holds.successors.iter();
+        partitions.any(|&partition| self.has_replica(partition))
     }
 
     /// The replica neither votes nor acknowledges until it is released.

@@ -214,7 +214,8 @@ impl<D: Disk> Shard<D> {
                 ..GroupState::default()
             },
         );
-        self.holds.on_created(group, &mut raft);
+        self.holds
+            .on_created(spec.topic_partition(), group, &mut raft);
 
         let dir = self.reserve_directory(&spec);
         let path = self.config.dir.join(&dir);

@@ -161,12 +161,42 @@ impl World {
         }
     }
 
+    fn is_operator_due(&self) -> bool {
+        let healed_us = self.schedule.now().0.saturating_sub(self.swarm.work_us);
+        self.ending && healed_us >= GIVE_UP_AFTER_US
+    }
+
+    /// Ends the checks of a partition that needs an unclean election: only this node's learner knows
+    /// that a restored replica had become the sole voter. All checks have applied until now.
+    pub(crate) fn give_up_if_sole_voter_is_restored(&mut self, id: BrokerId) {
+        let Some(shard) = self.nodes[Self::index(id)].shard() else {
+            return;
+        };
+        if !self.is_operator_due() {
+            return;
+        }
+        let mut stopped = self.awaiting_election();
+        stopped.retain(|&partition| {
+            let sole_voter = shard.local_replica(partition).and_then(|(group, _)| {
+                let end = shard.log_end(group)?;
+                let voter = end.voters.first().filter(|_| end.voters.len() == 1)?;
+                shard.node_of(group, *voter).filter(|_| end.is_learner)
+            });
+            sole_voter.is_some_and(|node| self.nodes[Self::index(node)].was_restored())
+        });
+        for partition in stopped {
+            let line = || format!("{partition} needs an unclean election");
+            self.trace.note(self.schedule.now(), line);
+            self.catalog.mark_lost(partition);
+        }
+    }
+
     /// Stops a node, gives it up and starts it again, if it has diverged because a restored node
     /// voted without reaching it. Such a node cannot know whether its conflicting records were
     /// committed, so it waits for an operator. No record is exempted from the checks.
     pub(crate) fn give_up_if_bypassed(&mut self, id: BrokerId) {
         let now = self.schedule.now();
-        let is_due = self.ending && now.0.saturating_sub(self.swarm.work_us) >= GIVE_UP_AFTER_US;
+        let is_due = self.is_operator_due();
         let Some(shard) = self.nodes[Self::index(id)].shard().filter(|_| is_due) else {
             return;
         };

@@ -12,7 +12,7 @@ use thalweg_cluster::unclean::Survival;
 use thalweg_log::disk::SimDisk;
 use thalweg_metadata::image::{MetadataImage, UncleanLeader};
 use thalweg_model::{BrokerId, LeaderEpoch, Tick, TopicPartition};
-use thalweg_replica::{LogEnd, SalvageJob};
+use thalweg_replica::{LogEnd, SalvageJob, Shard};
 
 use crate::node::SimNode;
 use crate::oracle::ReplicaContents;
@@ -136,6 +136,15 @@ impl World {
             let lender = self.nodes[Self::index(node)].lender(partition);
             lender.map_or_else(|| Ok(Vec::new()), |lender| lender.lend(wanted))
         });
+        // A log that awaits its deletion has no stored start, so what was deleted from it is a gap.
+        let node = &self.nodes[Self::index(id)];
+        if let Some(elected) = self.elections.last.get(&partition)
+            && (node.with_gaps.contains(&partition)
+                || node.shard().is_some_and(Shard::has_pending_removals))
+        {
+            let epoch = LeaderEpoch::from(elected.term);
+            self.oracle.allow_gaps_before(partition, epoch);
+        }
         self.node(id).on_salvaged(salvaged);
     }
 
@@ -163,13 +172,6 @@ impl World {
                 .replicas
                 .iter()
                 .find(|candidate| candidate.id == elected.replica);
-            if elected.replica >= elected.first_new
-                && let Some(winner) = replica
-                && self.node(winner.broker).with_gaps.contains(&partition)
-            {
-                self.oracle
-                    .allow_gaps_before(partition, LeaderEpoch::from(elected.term));
-            }
             let contents = replica.and_then(|winner| {
                 let salvageable = self.elections.salvageable.get(&winner.broker).cloned();
                 salvageable.or_else(|| {
@@ -195,7 +197,9 @@ impl World {
     /// is not synced before its deletion, and the next election may salvage it.
     pub(crate) fn note_gaps_of_discarded_logs(&mut self, id: BrokerId) {
         let node = &mut self.nodes[Self::index(id)];
-        node.with_gaps.extend(self.elections.last.keys());
+        if node.shard().is_none_or(Shard::has_pending_removals) {
+            node.with_gaps.extend(self.elections.last.keys());
+        }
     }
 
     /// The suspended partitions whose elected replica is on this node.

@@ -423,6 +423,7 @@ impl World {
                     self.check_bucket(node)?;
                     self.check_isr(node)?;
                     self.give_up_if_bypassed(node);
+                    self.give_up_if_sole_voter_is_restored(node);
                 }
                 self.complete_reassignments(node)
             }

@@ -619,6 +619,26 @@ fn restored_node_reports_to_a_node_that_it_does_not_know() {
         .reach(&[790_007_874], &events);
 }
 
+/// A node was restored to before an unclean election. Its new replica was created only after the old
+/// one's removal, so it was not held, and voted for a log that lacked what it had acknowledged.
+#[test]
+fn replica_that_replaces_a_restored_one_is_held() {
+    let events = ["# is backed up", "has elected", "# is restored"];
+    production(4)
+        .saving_messages()
+        .reach(&[800_004_026], &events);
+}
+
+/// A sole voter was restored. It helped to elect a former voter that had missed its own removal,
+/// although a learner had more committed records.
+#[test]
+fn restored_sole_voter_does_not_trust_a_former_voter() {
+    let events = ["is restored", "needs an unclean election"];
+    production(5)
+        .saving_messages()
+        .reach(&[800_006_939], &events);
+}
+
 /// The leader of an idle partition went from three voters to two, of which one had just lost its
 /// disk.
 #[test]
@@ -645,14 +665,19 @@ fn reader_accepts_the_gaps_of_a_replica_salvaged_without_its_journal() {
         .reach(&[781_002_607], &events);
 }
 
-/// A second election found only the log that the first had discarded, which a power loss had left with
-/// gaps. The reader raised a false alarm at them.
+/// A second election found only the log that the first had discarded, and from which records had been
+/// deleted. The reader raised a false alarm at that gap.
 #[test]
 fn reader_accepts_the_gaps_of_a_discarded_log_that_is_salvaged() {
-    let events = ["has elected", "PowerLoss", "has elected", "that are lost"];
-    production(5)
+    let events = [
+        "has elected",
+        "resumes at offset 0,",
+        "has elected",
+        "that are lost",
+    ];
+    production(3)
         .saving_messages()
-        .reach(&[790_008_087], &events);
+        .reach(&[800_004_953], &events);
 }
 
 /// A deletion kept an heir's high watermark above records that the election had discarded. A

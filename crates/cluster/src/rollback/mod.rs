@@ -513,7 +513,7 @@ impl Guard {
         // For each node: the partitions to query, and whether a response about one is still
         // missing.
         let mut queries = BTreeMap::<BrokerId, (Vec<TopicPartition>, bool)>::new();
-        let mut is_settled = image.is_some();
+        let mut is_settled = image.is_some() && !shard.awaits_successor();
         for group in restrained {
             let Some(partition) = shard.partition_of(group) else {
                 continue;

@@ -175,13 +175,18 @@ impl<'a> Survey<'a> {
     /// The most complete log of the other voters on the nodes that `counts` names.
     ///
     /// A learner may be ahead with entries that were never committed, and cannot be elected. It
-    /// counts only after a rollback of the sole voter, because it then has the only copy.
+    /// counts only after a rollback of the sole voter, because it then has the only copy. A
+    /// former voter that has missed its removal still reports itself as a voter, so the most complete
+    /// log decides too.
     pub(super) fn floor(
         &self,
         is_rolled_back: bool,
         counts: impl Fn(BrokerId) -> bool,
     ) -> (Term, LogIndex) {
-        let takes_learners = is_rolled_back && self.ends.iter().all(|(_, end)| !end.votes());
+        let others = || self.ends.iter().map(|&(_, end)| end);
+        let best = others().max_by_key(|end| end.last);
+        let was_alone = best.is_some_and(|best| best.voters == [self.own.replica]);
+        let takes_learners = is_rolled_back && (was_alone || others().all(|end| !end.votes()));
         let ends = self.ends.iter();
         let ends = ends.filter(|&&(node, end)| counts(node) && (takes_learners || end.votes()));
         ends.map(|(_, end)| end.last).max().unwrap_or_default()
@@ -219,4 +224,48 @@ fn metadata_nodes<D: Disk>(
         .into_iter()
         .map(|member| node_of(member, founder))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn end(replica: u64, last: u64, voters: &[u64]) -> LogEnd {
+        LogEnd {
+            replica: ReplicaId(replica),
+            term: Term(1),
+            last: (Term(1), LogIndex(last)),
+            voters: voters.iter().copied().map(ReplicaId).collect(),
+            is_learner: !voters.contains(&replica),
+            leads: false,
+            is_restrained: false,
+            is_corrupt: false,
+        }
+    }
+
+    #[test]
+    fn learner_counts_only_after_a_rollback_of_the_sole_voter() {
+        // The voters that the learner knows, what replica 2 takes for them, and the floor.
+        for (voters, stale_voters, is_rolled_back, floor) in [
+            (&[1][..], &[1][..], true, 73),
+            (&[1], &[1, 2, 3], true, 73),
+            (&[1], &[1, 2, 3], false, 58),
+            (&[1, 2], &[1, 2], true, 58),
+        ] {
+            let (other, learner) = (end(2, 58, stale_voters), end(3, 73, voters));
+            let survey = Survey {
+                group: GroupId(1),
+                partition: METADATA_PARTITION,
+                own: end(1, 1, &[1, 2, 3]),
+                needs_partner: false,
+                is_growing: false,
+                nodes: BTreeSet::new(),
+                missing: BTreeSet::new(),
+                damaged: Vec::new(),
+                ends: vec![(BrokerId(2), &other), (BrokerId(3), &learner)],
+            };
+            let found = survey.floor(is_rolled_back, |_| true).1;
+            assert_eq!(found, LogIndex(floor), "{voters:?} {stale_voters:?}");
+        }
+    }
 }
