@@ -87,7 +87,9 @@ impl LocalCopy {
             table: table.clone(),
             columns,
             rows: Arc::new(store.new_set()),
-            reader: ChangeReader::new(table, &needs)?.awaiting_corrections(),
+            reader: ChangeReader::new(table, &needs)?
+                .awaiting_corrections()
+                .after_truncation(truncation.map(|it| (it.0, it.1))),
             applied,
             used: used_partitions(extent),
             truncation,
@@ -163,7 +165,7 @@ impl LocalCopy {
             .is_some_and(|it| it.ranges == self.applied.ranges)
         {
             return Ok(());
-        } else if self.truncation.is_none() && self.reader.has_rows_of_former_key() {
+        } else if self.reader.has_rows_of_former_key() {
             return Err(format!(
                 "rows in topic '{topic}' lack a column of its table's key, which may have been renamed; start its \
                  `postgres-source` or `mysql-source` with --reset, or capture the table into a new topic"

@@ -271,6 +271,13 @@ impl ChangeReader {
         self
     }
 
+    /// Tells it the timestamp and the partition of a `TRUNCATE` after which it starts to read.
+    #[doc(hidden)]
+    pub fn after_truncation(mut self, truncation: Option<(i64, i32)>) -> Self {
+        self.former_keys.truncation = truncation;
+        self
+    }
+
     /// Fails if a bad row has been neither replaced nor deleted. `truncation` has the timestamp and the
     /// partition of a `TRUNCATE` that also deletes the older rows of the other partitions.
     #[doc(hidden)]
@@ -323,7 +330,6 @@ impl ChangeReader {
     }
 
     /// Whether rows are left that the table's key cannot tell apart, as after its column was renamed.
-    /// The answer does not hold after a `TRUNCATE` of several partitions.
     #[doc(hidden)]
     pub fn has_rows_of_former_key(&self) -> bool {
         self.former_keys.are_found()
@@ -346,7 +352,8 @@ impl ChangeReader {
                     return Err(format!("{partition}, offset {offset}: {cause}").into());
                 }
             }
-            self.former_keys.note(&entries, &decoded);
+            self.former_keys
+                .note(partition.partition, &entries, &decoded);
             if decoded.drop_truncated_rows() {
                 let mut places = entries
                     .iter()

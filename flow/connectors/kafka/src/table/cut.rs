@@ -143,7 +143,7 @@ impl KafkaSource {
             return Ok(());
         }
         if let Some(keys) = &mut self.former_keys {
-            keys.note(entries, decoded);
+            keys.note(own.split.partition.partition, entries, decoded);
         }
         let Some(keys) = self.former_keys.take_if(|it| it.are_found()) else {
             return Ok(());

@@ -1,7 +1,7 @@
 //! Finds the current rows that lack a column of their table's key, as they do after it was renamed.
 //! The key cannot tell them apart, so a reader would take them all for one row.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use flow_model::Row;
 use flow_plan::Table;
@@ -16,12 +16,17 @@ use crate::reconcile::key_columns;
 /// A reader follows at most this many former keys. One that is never deleted is proof enough.
 const FORMER_KEYS_MAX: usize = 100_000;
 
+/// The timestamp and the partition of a record.
+type Place = (i64, i32);
+
 /// The rows of a former key that the records so far have left.
 pub(super) struct FormerKeys {
     /// The place and the name of each column of the table's key.
     key: Vec<(usize, String)>,
-    /// The hashes of the record keys of some of those rows.
-    hashes: BTreeSet<u32>,
+    /// The places of some of those rows, by the hashes of their record keys.
+    hashes: BTreeMap<u32, Place>,
+    /// The place of the newest `TRUNCATE`. It also deletes the older rows of other partitions.
+    pub(super) truncation: Option<Place>,
 }
 
 impl FormerKeys {
@@ -29,37 +34,47 @@ impl FormerKeys {
         let key = table.primary_key.iter();
         Self {
             key: Vec::from_iter(key.map(|at| (*at, table.columns[*at].name.clone()))),
-            hashes: BTreeSet::new(),
+            hashes: BTreeMap::new(),
+            truncation: None,
         }
     }
 
-    /// The answer does not hold after a `TRUNCATE` of several partitions.
     pub(super) fn are_found(&self) -> bool {
         !self.hashes.is_empty()
     }
 
     /// Looks at the next records of a partition.
-    pub(super) fn note(&mut self, entries: &[Entry<'_>], decoded: &Decoded) {
-        let Self { key, hashes } = self;
+    pub(super) fn note(&mut self, partition: i32, entries: &[Entry<'_>], decoded: &Decoded) {
+        let Self {
+            key,
+            hashes,
+            truncation,
+        } = self;
         let lacks_key =
             |row: &Row| row.kind.adds() && key.iter().any(|it| row.values[it.0].is_null());
-        if hashes.is_empty() && !decoded.rows.iter().any(lacks_key) {
+        if hashes.is_empty()
+            && decoded.truncations.is_empty()
+            && !decoded.rows.iter().any(lacks_key)
+        {
             return;
         }
         for (record, _) in entries {
-            let offset = record.offset.value();
+            let (offset, time) = (record.offset.value(), record.timestamp.0);
             if decoded.truncations.contains(&offset) {
-                hashes.clear();
-            } else if let Some(record_key) = record.key {
+                hashes.retain(|_, it| it.1 != partition && it.0 >= time);
+                *truncation = (*truncation).max(Some((time, partition)));
+            } else if let Some(record_key) = record.key
+                && truncation.is_none_or(|it| it.1 == partition || it.0 <= time)
+            {
                 let [start, end] =
                     [offset, offset + 1].map(|it| decoded.offsets.partition_point(|at| *at < it));
-                if !decoded.rows[start..end].iter().any(lacks_key) {
-                    hashes.remove(&murmur2(record_key));
-                } else if hashes.len() < FORMER_KEYS_MAX
+                hashes.remove(&murmur2(record_key));
+                if decoded.rows[start..end].iter().any(lacks_key)
+                    && hashes.len() < FORMER_KEYS_MAX
                     && key_columns(record_key)
                         .is_some_and(|own| key.iter().any(|it| !own.contains(&it.1)))
                 {
-                    hashes.insert(murmur2(record_key));
+                    hashes.insert(murmur2(record_key), (time, partition));
                 }
             }
         }
@@ -73,12 +88,10 @@ impl FormerKeys {
     ) -> Result<bool> {
         let starts = table.offsets(partitions.iter().copied(), OffsetAt::Earliest)?;
         let ends = table.offsets(partitions.iter().copied(), OffsetAt::LastStable)?;
-        let is_ordered = starts.iter().zip(&ends).filter(|it| it.0 < it.1).count() <= 1;
         let mut decoder = RecordDecoder::of_primary_keys(&table.layout);
         decoder.go_by_key();
         self.hashes.clear();
 
-        let mut is_truncated = false;
         for (index, &partition) in partitions.iter().enumerate() {
             let (mut fetcher, mut next, mut end) = (table.fetcher(), starts[index], ends[index]);
             fetcher.seek(partition.clone(), next);
@@ -89,13 +102,12 @@ impl FormerKeys {
                     response.next_offset = next;
                     for_each_batch(&response, |entries| {
                         let changes = decoder.decode(partition, &entries)?;
-                        is_truncated |= !changes.truncations.is_empty();
-                        self.note(&entries, &changes);
+                        self.note(partition.partition, &entries, &changes);
                         Ok(())
                     })?;
                 }
             }
         }
-        Ok(self.are_found() && (is_ordered || !is_truncated))
+        Ok(self.are_found())
     }
 }

@@ -322,11 +322,25 @@ fn a_source_compacts_no_topic_that_it_may_not_alter() {
 
 #[test]
 fn rows_under_a_renamed_key_are_refused_until_the_source_has_read_them_again() {
+    rename_key(1);
+}
+
+#[test]
+fn rows_under_a_renamed_key_are_refused_after_a_truncation_of_several_partitions() {
+    rename_key(3);
+}
+
+fn rename_key(partitions: i32) {
     let site = Site::start(Database::postgres(""));
+    site.broker.create("shop", partitions);
     site.database
-        .sql("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 10), (2, 20)");
+        .sql("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT generate_series(4, 12), 1");
     site.capture("shop", "shop", "tables: [t], on-unsent-change: warn");
     site.equals("typed.shop", "t");
+    for change in ["TRUNCATE t", "INSERT INTO t VALUES (1, 10), (2, 20)"] {
+        site.database.sql(change);
+        site.equals("typed.shop", "t");
+    }
     site.database
         .sql("ALTER TABLE t RENAME id TO num; INSERT INTO t VALUES (3, 30)");
     wait_until("the query is refused", || {
