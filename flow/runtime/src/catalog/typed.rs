@@ -82,17 +82,26 @@ fn source_type(schema: &Json) -> Option<SourceType> {
 /// Returns the type that Debezium names for the columns of its `column.propagate.source.type` and
 /// `datatype.propagate.source.type`.
 fn propagated_type(schema: &Json) -> Option<SourceType> {
-    let name = ["parameters", "connect.parameters"]
-        .iter()
-        .find_map(|it| schema[it]["__debezium.source.column.type"].as_str())?;
+    let parameter = |name: &str| {
+        let mut places = ["parameters", "connect.parameters"].into_iter();
+        places.find_map(|it| schema[it][format!("__debezium.source.column.{name}")].as_str())
+    };
+    // A `numeric` without a scale has a length that no declaration can have.
+    let length = parameter("length").and_then(|it| it.parse::<u32>().ok());
+    let has_scale = matches!(length, Some(1..=1000));
     // The name can have a schema and quotes, and that of an array starts with an underscore.
-    match name.rsplit('.').next()?.trim_matches(['"', '_']) {
+    match parameter("type")?
+        .rsplit('.')
+        .next()?
+        .trim_matches(['"', '_'])
+    {
         "BPCHAR" | "CHAR" | "NCHAR" => Some(SourceType::Padded(None)),
         "VARCHAR" => Some(SourceType::Varchar),
         "CITEXT" => Some(SourceType::Caseless),
         "INET" => Some(SourceType::Inet),
         "NUMRANGE" => Some(SourceType::Ambiguous),
         // Numbers are text with `decimal.handling.mode=string`.
+        "NUMERIC" | "DECIMAL" if !has_scale => Some(SourceType::Ambiguous),
         "CIDR" | "MACADDR" | "MACADDR8" | "INT4RANGE" | "INT8RANGE" | "DATERANGE" | "TSRANGE"
         | "TSTZRANGE" | "NUMERIC" | "DECIMAL" | "MONEY" => Some(SourceType::Opaque),
         _ => None,
@@ -285,15 +294,22 @@ mod tests {
             (None, Some("_CITEXT"), Some(SourceType::Caseless)),
             (None, Some("MACADDR"), Some(SourceType::Opaque)),
             (None, Some("INT4RANGE"), Some(SourceType::Opaque)),
-            (None, Some("NUMERIC"), Some(SourceType::Opaque)),
+            (None, Some("NUMERIC"), Some(SourceType::Ambiguous)),
+            (None, Some("NUMERIC 0"), Some(SourceType::Ambiguous)),
+            (None, Some("NUMERIC 131089"), Some(SourceType::Ambiguous)),
+            (None, Some("DECIMAL 10"), Some(SourceType::Opaque)),
             (Some("data.Enum"), Some("MOOD"), Some(SourceType::Label)),
             (Some("time.Interval"), None, Some(SourceType::Ambiguous)),
             (None, Some("NUMRANGE"), Some(SourceType::Ambiguous)),
         ] {
+            let mut words = propagated.into_iter().flat_map(str::split_whitespace);
             let schema = json!({
                 "type": "string",
                 "name": name.map(|it| format!("io.debezium.{it}")),
-                "parameters": {"__debezium.source.column.type": propagated},
+                "parameters": {
+                    "__debezium.source.column.type": words.next(),
+                    "__debezium.source.column.length": words.next(),
+                },
             });
             assert_eq!(source_type(&schema), expected, "{schema}");
         }

@@ -67,7 +67,7 @@ SELECT json_build_object(
                     -- An array of a domain arrives as one text.
                     WHEN typname IN ('inet', 'jsonb', 'time', 'uuid', 'varchar') AND base.type < 16384 THEN typname::text
                     WHEN typcategory NOT IN ('B', 'D', 'N', 'S', 'V', 'Z') AND typname NOT IN ('bytea', 'uuid', 'json')
-                        OR typname IN ('money', 'timetz') THEN CASE WHEN EXISTS (
+                        OR typname IN ('money', 'timetz') OR base.category = 'A' AND base.type >= 16384 THEN CASE WHEN EXISTS (
                         -- Equal values can differ in their text if those of a part can, through domains, arrays, rows and ranges.
                         WITH RECURSIVE held (id, typmod) AS (
                             SELECT chain.type, chain.modifier
