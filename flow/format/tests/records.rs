@@ -154,17 +154,30 @@ fn json_strings_may_have_control_characters_unless_the_format_is_strict() {
 
 #[test]
 fn a_captured_table_refuses_a_decimal_that_a_declared_one_rounds() {
-    let record = br#"{"op":"c","after":{"n":"0.0000000000000000000000001"}}"#;
-    let read = |is_lossless: &str| {
-        let options = flow_model::Options::from_iter([("debezium-json.lossless", is_lossless)]);
-        let fields = vec![Field::new("n", DataType::Decimal(38, 20))];
-        let format = Format::new("debezium-json", "", &options, fields).unwrap();
-        let mut rows = Vec::new();
-        let result = format.decoder(vec![Need::All]).read(record, &mut rows);
-        result.map(|_| rows)
-    };
-    assert!(read("true").unwrap_err().cause.contains("would round"));
-    assert_eq!(read("false").unwrap()[0].values, [Value::Decimal(0)]);
+    let number = DataType::Decimal(38, 20);
+    let array = DataType::array(number.clone());
+    for (value, data_type, is_rounded) in [
+        (r#""0.0000000000000000000000001""#, &number, true),
+        ("1E-25", &number, true),
+        ("100E-22", &number, false),
+        ("1.000000000000000000001E+1", &number, false),
+        (r#""{1,0.0000000000000000000000001}""#, &array, true),
+        (r#""{1.5,NULL}""#, &array, false),
+        ("[1E-25]", &array, true),
+    ] {
+        let record = format!(r#"{{"op":"c","after":{{"n":{value}}}}}"#);
+        let refusal = |is_lossless: &str| {
+            let options = flow_model::Options::from_iter([("debezium-json.lossless", is_lossless)]);
+            let fields = vec![Field::new("n", data_type.clone())];
+            let format = Format::new("debezium-json", "", &options, fields).unwrap();
+            let result = format
+                .decoder(vec![Need::All])
+                .read(record.as_bytes(), &mut Vec::new());
+            result.err().map(|it| it.cause.contains("would round"))
+        };
+        assert_eq!(refusal("true"), is_rounded.then_some(true), "{value}");
+        assert_eq!(refusal("false"), None, "{value}");
+    }
 }
 
 #[test]

@@ -153,6 +153,16 @@ pub fn parse(text: &str, (precision, scale): Shape) -> Option<Option<i128>> {
     Some(value.and_then(|value| fit(value.checked_add(round_up.into())? * sign, precision)))
 }
 
+/// Returns the place after the point of a number's last digit other than zero.
+#[doc(hidden)]
+pub fn last_place(number: &str) -> Option<i64> {
+    let unsigned = number.trim().trim_start_matches(['+', '-']);
+    let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
+    let last = mantissa.rfind(|it| matches!(it, '1'..='9'))? as i64;
+    let point = mantissa.find('.').unwrap_or(mantissa.len()) as i64;
+    (last - point + i64::from(last < point)).checked_sub(exponent.parse().ok()?)
+}
+
 /// How a decimal is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Notation {

@@ -4,7 +4,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use flow_cdc::Type;
 use flow_cdc::debezium::{self, Modes, Schema};
-use flow_model::{DataType, Value};
+use flow_model::{DataType, Value, decimal};
 use serde_json::value::RawValue;
 
 use crate::{RecordError, scalar};
@@ -61,8 +61,7 @@ pub(super) fn read(
 /// Refuses a decimal that its column would round.
 pub(super) fn check_scale(text: &str, data_type: &DataType) -> Result<(), RecordError> {
     if let DataType::Decimal(_, scale) = data_type
-        && let Some((_, fraction)) = text.split_once('.')
-        && fraction.trim_end_matches('0').len() > usize::from(*scale)
+        && decimal::last_place(text).is_some_and(|place| place > i64::from(*scale))
     {
         return Err(RecordError::new(format!(
             "{data_type} would round {text}; declare a table with the type that you need"

@@ -5,6 +5,7 @@
 use flow_cdc::{Value as Parsed, parse_array, parse_bytes};
 use flow_model::{DataType, Value};
 
+use super::encoded::check_scale;
 use crate::{RecordError, scalar};
 
 /// Reads a value of this type, or an array of them with this many dimensions.
@@ -12,6 +13,7 @@ pub(super) fn parse(
     text: &str,
     data_type: &DataType,
     dimensions: usize,
+    is_lossless: bool,
 ) -> Result<Value, RecordError> {
     if dimensions == 0 {
         return element(text, data_type);
@@ -21,6 +23,7 @@ pub(super) fn parse(
         parse_array(text).ok_or_else(expected)?,
         data_type,
         dimensions,
+        is_lossless,
     )
 }
 
@@ -28,13 +31,19 @@ fn array(
     parsed: Parsed<'_>,
     data_type: &DataType,
     dimensions: usize,
+    is_lossless: bool,
 ) -> Result<Value, RecordError> {
     match (parsed, dimensions) {
         (Parsed::Null, _) => Ok(Value::Null),
-        (Parsed::Text(text), 0) => element(&text, data_type),
+        (Parsed::Text(text), 0) => {
+            if is_lossless {
+                check_scale(&text, data_type)?;
+            }
+            element(&text, data_type)
+        }
         (Parsed::List(items), 1..) => {
             let items = items.into_iter();
-            let items = items.map(|item| array(item, data_type, dimensions - 1));
+            let items = items.map(|item| array(item, data_type, dimensions - 1, is_lossless));
             Ok(Value::List(items.collect::<Result<_, _>>()?))
         }
         _ => Err(RecordError::new(

@@ -493,7 +493,7 @@ impl Pass<'_> {
         let Shape::Scalar(data_type) = element else {
             return self.bad_field(RecordError::new("expected a JSON array"));
         };
-        let value = postgres_text::parse(text, data_type, dimensions);
+        let value = postgres_text::parse(text, data_type, dimensions, self.settings.is_lossless);
         value.map_or_else(|error| self.bad_field(error), Some)
     }
 
