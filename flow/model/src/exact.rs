@@ -5,12 +5,15 @@
 
 use num_bigint::{BigInt, Sign};
 
-use crate::Value;
 use crate::decimal::{self, PRECISION_MAX, Scaled};
+use crate::{DataType, Value};
 
 /// The digits of an aggregate's result that its type cannot hold. No decimal has them. They also stand
 /// for a sum of doubles that overflows.
 pub const OUT_OF_RANGE: i128 = i128::MAX;
+/// How a statement avoids [lost digits](has_lost_digits).
+pub const DIGITS_REMEDY: &str =
+    "cast the operands to double precision, or round() the step that gives the tiny number";
 /// A column of at least this scale stands for numbers that each have their own in PostgreSQL.
 const VARIABLE_SCALE_MIN: u8 = 18;
 /// Rounding may change a number by one part in so many. One with at least these digits is always that close.
@@ -194,6 +197,14 @@ pub fn has_lost_digits(rounded: Scaled, unrounded: impl FnOnce() -> f64) -> bool
 pub fn would_lose_digits(number: f64, scale: u8) -> bool {
     let digits = (number * decimal::power(scale) as f64).round() as i128;
     has_lost_digits((digits, scale), || number)
+}
+
+/// Returns the type that has doubles in place of a number, or of the numbers in an array.
+pub fn estimate_type(data_type: &DataType) -> DataType {
+    match data_type {
+        DataType::Array(element) => DataType::array(estimate_type(element)),
+        _ => DataType::Double,
+    }
 }
 
 /// Returns a double that is close to a decimal. Finding the nearest one can take much longer.

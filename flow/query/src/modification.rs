@@ -110,7 +110,12 @@ fn stored(column: &dyn Array, to: &DataType) -> Result<Vec<Value>> {
 
 /// Returns the columns of [`Modification::rows`].
 fn result_fields(fields: &[Field], key: &[Field], estimated: &[usize]) -> Vec<Field> {
-    let double = |at: &usize| Field::new(fields[*at].name.clone(), DataType::Double);
+    let double = |at: &usize| {
+        Field::new(
+            fields[*at].name.clone(),
+            flow_model::exact::estimate_type(&fields[*at].data_type),
+        )
+    };
     let stored = fields.iter().chain(key).cloned();
     stored.chain(estimated.iter().map(double)).collect()
 }
@@ -300,7 +305,7 @@ impl Modification {
     }
 
     /// Returns the notices about its tables, and the rows that it changes. Each has the new values of
-    /// `fields`, followed by the old values of `key`, and by a double for each `estimated` field. That is
+    /// `fields`, followed by the old values of `key`, and by doubles for each `estimated` field. That is
     /// its new value before the field rounds it, or NULL if it is not set.
     pub async fn rows<'a>(
         &self,

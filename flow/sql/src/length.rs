@@ -1,6 +1,7 @@
 //! The lengths and scales of the columns of `CREATE TABLE`. Whatever SQL writes is made to fit them.
 
 use flow_expr::{Context, Expr};
+use flow_model::decimal::last_place;
 use flow_model::{DataType, Scale, SourceType, Value, Zone, exact};
 
 use crate::ast::Declared;
@@ -27,19 +28,12 @@ pub(crate) fn source_type(declared: &Declared) -> Option<String> {
     }
 }
 
-/// Returns the place after the point of a number's last digit other than zero.
-fn last_place(number: &str) -> Option<i64> {
-    let unsigned = number.trim().trim_start_matches(['+', '-']);
-    let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let last = format!("{whole}{fraction}").rfind(|it| matches!(it, '1'..='9'))?;
-    let place = i64::try_from(last + 1).ok()? - i64::try_from(whole.len()).ok()?;
-    place.checked_sub(exponent.parse().ok()?)
-}
-
-/// Whether a column of `CREATE TABLE` is a `numeric` without a scale.
+/// Whether a column of `CREATE TABLE` is a `numeric` without a scale, or an array of them.
 #[doc(hidden)]
 pub fn is_plain_numeric(data_type: &DataType, source_type: Option<&SourceType>) -> bool {
+    if let DataType::Array(element) = data_type {
+        return is_plain_numeric(element, source_type);
+    }
     *data_type == DataType::Decimal(38, 18)
         && !matches!(source_type, Some(SourceType::Numeric(Scale::Declared)))
 }
@@ -51,13 +45,14 @@ fn too_many_places(column: &str, number: &str) -> String {
 }
 
 /// Fails if a `numeric` without a scale would keep [too little](exact::has_lost_digits) of a computed
-/// number, which is given as a double or NULL.
+/// number, which is given as a double, an array of them, or NULL.
 #[doc(hidden)]
 pub fn check_digits(column: &str, estimate: &Value) -> Result<(), String> {
     match estimate {
         Value::Double(number) if exact::would_lose_digits(*number, 18) => {
             Err(too_many_places(column, &format!("{number:e}")))
         }
+        Value::List(elements) => elements.iter().try_for_each(|it| check_digits(column, it)),
         _ => Ok(()),
     }
 }
@@ -67,13 +62,10 @@ pub fn check_digits(column: &str, estimate: &Value) -> Result<(), String> {
 #[doc(hidden)]
 pub fn check_places(
     column: &str,
-    mut data_type: &DataType,
+    data_type: &DataType,
     source_type: Option<&SourceType>,
     constant: &str,
 ) -> Result<(), String> {
-    while let DataType::Array(element) = data_type {
-        data_type = element;
-    }
     let is_plain = is_plain_numeric(data_type, source_type);
     let mut numbers = constant.split(['{', ',', '}']);
     if is_plain && numbers.any(|it| last_place(it).is_some_and(|place| place > 18)) {

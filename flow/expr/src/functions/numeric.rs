@@ -110,20 +110,27 @@ pub fn rounding(mut cast: Expr) -> Expr {
     cast
 }
 
-/// Makes a cast to a decimal report its own loss of digits, because PostgreSQL would not round there.
+/// Makes a cast to a decimal, or to an array of them, report its own loss of digits, because
+/// PostgreSQL would not round there.
 pub fn storing(mut cast: Expr) -> Expr {
-    let to = cast.data_type.scale();
+    fn loses_digits(value: &Value, from: &T, to: &T) -> bool {
+        let number = match (value, from, to) {
+            (Value::List(all), T::Array(from), T::Array(to)) => {
+                return all.iter().any(|it| loses_digits(it, from, to));
+            }
+            (Value::Decimal(digits), ..) => exact::estimate((*digits, from.scale())),
+            (Value::Double(number), ..) => *number,
+            _ => 0.0,
+        };
+        exact::would_lose_digits(number, to.scale())
+    }
+    let to = cast.data_type.clone();
     if let ExprKind::Call(function, args) = &mut cast.kind {
-        let (body, from) = (Arc::clone(&function.body), args[0].data_type.scale());
+        let body = Arc::clone(&function.body);
         let evaluated = [Expr::column(0, args[0].data_type.clone())];
         function.body = Arc::new(move |args, row, context| {
             let value = args[0].eval(row, context)?;
-            let number = match &value {
-                Value::Decimal(digits) => exact::estimate((*digits, from)),
-                Value::Double(number) => *number,
-                _ => 0.0,
-            };
-            context.has_lost_digits |= exact::would_lose_digits(number, to);
+            context.has_lost_digits |= loses_digits(&value, &args[0].data_type, &to);
             body(&evaluated, &[value], context)
         });
     }
@@ -131,13 +138,15 @@ pub fn storing(mut cast: Expr) -> Expr {
 }
 
 /// Evaluates the parts of a number whose loss of digits a later step can magnify.
-fn evaluate_factors(expr: &Expr, row: &[Value], context: &mut Context) -> Result<()> {
+pub fn evaluate_factors(expr: &Expr, row: &[Value], context: &mut Context) -> Result<()> {
     let ExprKind::Call(function, args) = &expr.kind else {
         return Ok(());
     };
     let mut args = args.iter();
     match function.name {
-        "CAST" | "+" | "-" => args.try_for_each(|it| evaluate_factors(it, row, context)),
+        "CAST" | "+" | "-" | "ARRAY" | "MAP" | "ROW" => {
+            args.try_for_each(|it| evaluate_factors(it, row, context))
+        }
         "*" | "/" | "POSTGRES" => args.try_for_each(|it| it.eval(row, context).map(drop)),
         _ => expr.eval(row, context).map(drop),
     }

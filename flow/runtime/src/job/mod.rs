@@ -77,6 +77,9 @@ pub struct Job {
     /// Receives the rows in place of the sinks.
     #[doc(hidden)]
     pub results: Option<tokio::sync::mpsc::Sender<Vec<Row>>>,
+    /// Is set when a decimal has lost digits, before the rows that this concerns leave the job.
+    #[doc(hidden)]
+    pub has_lost_digits: Option<Arc<std::sync::atomic::AtomicBool>>,
 }
 
 impl Job {

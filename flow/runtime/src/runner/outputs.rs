@@ -1,6 +1,7 @@
 //! The sinks of a job, and the results that wait in them for the end of an epoch.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use flow_connect::tables as connectors;
 use flow_connector_api::table::{Context, Sink};
@@ -23,6 +24,8 @@ pub(super) struct Outputs {
     pub(super) replay: Option<Replay>,
     pub(super) recorder: Option<Recorder>,
     pub(super) holdback: Holdback,
+    /// See [`Job::has_lost_digits`].
+    pub(super) has_lost_digits: Option<Arc<AtomicBool>>,
 }
 
 impl Outputs {
@@ -53,6 +56,9 @@ impl Outputs {
     }
 
     pub(super) fn drain(&mut self, engine: &mut Engine, load: &mut Load) -> Result<()> {
+        if let Some(flag) = &self.has_lost_digits {
+            flag.fetch_or(engine.has_lost_digits(), Ordering::Relaxed);
+        }
         for (index, (table, sink)) in self.sinks.iter_mut().enumerate() {
             for (count, rows) in engine.take_encoded(index) {
                 self.rows += count as u64;

@@ -147,6 +147,7 @@ impl<'a> Pipeline<'a> {
             outputs: Outputs {
                 sinks,
                 rows: 0,
+                has_lost_digits: job.has_lost_digits.clone(),
                 replay: None,
                 recorder: Recorder::start(&job.plan, context, &holdback),
                 holdback,

@@ -246,6 +246,7 @@ impl Script {
             operators: Operators::new(&self.bundle),
             connector: None,
             results: None,
+            has_lost_digits: None,
             change: ChangeFlags::default(),
             starts_over: false,
             previous: None,

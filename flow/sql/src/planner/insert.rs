@@ -8,6 +8,7 @@ use super::Planner;
 use super::bind::Scope;
 use super::constraints::{nested_condition, with_checked_length, with_nested_lengths};
 use super::rewrite::null;
+use super::scales::element;
 use crate::ast::{Name, Term};
 use crate::length::is_plain_numeric;
 use crate::{At, KEY_COLUMN, Result, fail};
@@ -85,9 +86,9 @@ impl Planner<'_> {
             let checked = standard::cast(value.clone(), to, None).at(table.position)?;
             return Ok(checked.unwrap_or(value));
         } else if self.cluster.keeps_decimals()
-            && matches!(to, DataType::Decimal(..))
-            && (value.data_type.is_approximate()
-                || matches!(value.data_type, DataType::Decimal(_, scale) if scale > to.scale()))
+            && let (from, DataType::Decimal(_, places)) = (element(&value.data_type), element(to))
+            && (from.is_approximate()
+                || matches!(from, DataType::Decimal(_, scale) if scale > places))
         {
             let sources = self.definition(table)?.source_types;
             let source = sources.iter().find(|it| it.0 == target).map(|it| &it.1);

@@ -2,6 +2,7 @@
 //! to the types of their columns, and a value that does not fit is an error.
 
 use flow_expr::{Context, Expr, ExprKind, source_types, standard};
+use flow_model::exact::{DIGITS_REMEDY, estimate_type};
 use flow_model::time::{parse_short_time, parse_short_timestamp};
 use flow_model::{DataType, Options, Timestamp, Value, Zone};
 
@@ -9,7 +10,7 @@ use super::Planner;
 use super::bind::Scope;
 use super::cluster::Rules;
 use super::scales::has_variable_scale;
-use crate::ast::{Name, Term, TermKind};
+use crate::ast::{Declared, Name, Term, TermKind};
 use crate::length::{PLAIN_NUMERIC, check_digits, check_places, is_plain_numeric};
 use crate::{Access, At, KEY_COLUMN, Result, fail};
 
@@ -166,6 +167,28 @@ fn is_changed(given: &Expr, stored: &Expr) -> bool {
     }
 }
 
+/// Whether it is a `numeric` without a scale, or an array of them.
+fn keeps_places(declared: &Declared) -> bool {
+    match declared.data_type {
+        DataType::Array(_) => declared.members.first().is_some_and(keeps_places),
+        _ => declared.summary == PLAIN_NUMERIC,
+    }
+}
+
+/// Fails if a step before the last has lost digits that PostgreSQL keeps.
+fn check_steps(cell: &Expr, zone: Zone) -> Result<(), String> {
+    let mut context = Context::new(zone, 0);
+    if !has_column(cell)
+        && flow_expr::numeric::evaluate_factors(cell, &[], &mut context).is_ok()
+        && context.has_lost_digits
+    {
+        return Err(format!(
+            "a step of this value rounds a tiny decimal to zero or to a few digits; {DIGITS_REMEDY}"
+        ));
+    }
+    Ok(())
+}
+
 /// Returns the text of each number or string that a term passes on with all its digits.
 fn constants(term: &Term) -> Vec<String> {
     match &term.kind {
@@ -174,9 +197,7 @@ fn constants(term: &Term) -> Vec<String> {
             Some(Value::Decimal(_) | Value::Double(_)) => vec![literal.to_string()],
             _ => Vec::new(),
         },
-        TermKind::Cast(declared, _) if declared.summary == PLAIN_NUMERIC => {
-            constants(&term.args[0])
-        }
+        TermKind::Cast(declared, _) if keeps_places(declared) => constants(&term.args[0]),
         _ if matches!(term.function(), "NEGATE" | "ARRAY") => {
             term.args.iter().flat_map(constants).collect()
         }
@@ -241,18 +262,17 @@ impl Planner<'_> {
                 if !is_topic {
                     let mut sources = definition.source_types.iter();
                     let source = sources.find(|it| it.0 == column.text).map(|it| &it.1);
-                    let constants = constants(term);
-                    for constant in &constants {
-                        check_places(&column.text, &cell.data_type, source, constant)
+                    for constant in constants(term) {
+                        check_places(&column.text, &cell.data_type, source, &constant)
                             .at(term.position)?;
                     }
-                    if constants.is_empty()
-                        && is_plain_numeric(&cell.data_type, source)
-                        && let Some(estimate) = self.nearest_double(term)
-                    {
-                        check_digits(&column.text, &estimate).at(term.position)?;
+                    if is_plain_numeric(&cell.data_type, source) {
+                        for estimate in self.estimates(term, &estimate_type(&cell.data_type)) {
+                            check_digits(&column.text, &estimate).at(term.position)?;
+                        }
                     }
                 }
+                check_steps(cell, self.plan.settings.zone).at(term.position)?;
                 if let Some(length) = definition.lengths.get(&column.text) {
                     *cell = length
                         .enforced(cell.clone(), &column.text)
@@ -298,15 +318,25 @@ impl Planner<'_> {
         Ok(stored)
     }
 
-    /// Returns a number as it is before a `numeric` without a scale rounds it.
-    fn nearest_double(&mut self, term: &Term) -> Option<Value> {
-        if matches!(&term.kind, TermKind::Cast(to, _) if to.summary == PLAIN_NUMERIC) {
-            return self.nearest_double(&term.args[0]);
+    /// Returns the computed numbers of a term as they are before a `numeric` without a scale rounds them.
+    fn estimates(&mut self, term: &Term, to: &DataType) -> Vec<Value> {
+        match (&term.kind, term.function(), to) {
+            (TermKind::Cast(declared, _), ..) if keeps_places(declared) => {
+                self.estimates(&term.args[0], to)
+            }
+            (_, "ARRAY", DataType::Array(element)) => {
+                let parts = term.args.iter();
+                parts.flat_map(|it| self.estimates(it, element)).collect()
+            }
+            _ if constants(term).is_empty() => Vec::from_iter(self.estimate(term, to)),
+            _ => Vec::new(),
         }
+    }
+
+    fn estimate(&mut self, term: &Term, to: &DataType) -> Option<Value> {
         let zone = self.plan.settings.zone;
-        let given = self.unconverted(term, &DataType::Double).ok()?;
-        let double = convert(given, &DataType::Double, zone).ok();
-        let double = double.filter(|it| !has_column(it))?;
+        let given = self.unconverted(term, to).ok()?;
+        let double = convert(given, to, zone).ok().filter(|it| !has_column(it))?;
         double.eval(&[], &mut Context::new(zone, 0)).ok()
     }
 

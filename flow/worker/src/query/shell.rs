@@ -228,6 +228,7 @@ impl Shell {
                 let mut printer =
                     Printer::new(self.format, flow_query::batch(&query.fields, &[])?.schema());
                 let printed = cancelable(interrupt, print_stream(&mut query, &mut printer)).await;
+                warn_of(&mut query);
                 let result = printed.and(cancelable(interrupt, query.stop()).await);
                 write(&if result.is_ok() {
                     printer.finish()
@@ -263,8 +264,15 @@ async fn print_stream(query: &mut StreamingQuery, printer: &mut Printer) -> Resu
             write(&printer.push(&batch)?)?;
         }
         write(&printer.flush())?;
+        warn_of(query);
     }
     Ok(())
+}
+
+fn warn_of(query: &mut StreamingQuery) {
+    if let Some(text) = query.take_warning() {
+        eprintln!("warning: {text}");
+    }
 }
 
 fn interrupts() -> Result<Signal, String> {

@@ -1,5 +1,9 @@
 //! A query of declared tables, run as a job whose rows come to its client.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use flow_model::exact::DIGITS_REMEDY;
 use flow_model::{DataType, Field, Row, Value};
 use flow_plan::{Keyed, Node, Operator, Plan, Position, Rank};
 use flow_query::{Batches, RecordBatch};
@@ -19,6 +23,8 @@ pub(super) struct StreamingQuery {
     updates: bool,
     /// The rows that a LIMIT still allows.
     remaining: usize,
+    /// The job sets it. It is gone once the client has been told.
+    has_lost_digits: Option<Arc<AtomicBool>>,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -63,6 +69,8 @@ impl StreamingQuery {
         );
         let (sender, results) = mpsc::channel(1);
         job.results = Some(sender);
+        let has_lost_digits = Some(Arc::default());
+        job.has_lost_digits.clone_from(&has_lost_digits);
         Ok(Self {
             job: RunningJob::start(job, environment)?,
             results,
@@ -70,6 +78,7 @@ impl StreamingQuery {
             is_padded,
             updates,
             remaining,
+            has_lost_digits,
             _slot: slot,
         })
     }
@@ -93,15 +102,28 @@ impl StreamingQuery {
         Ok(Some(self.batch(&rows.collect::<Vec<_>>())?))
     }
 
+    /// Says once that the rows so far may differ from those of PostgreSQL.
+    pub(super) fn take_warning(&mut self) -> Option<String> {
+        self.has_lost_digits
+            .take_if(|it| it.load(Ordering::Relaxed))?;
+        Some(format!(
+            "the query has rounded a tiny decimal to zero or to a few digits; {DIGITS_REMEDY}"
+        ))
+    }
+
     fn batch(&self, rows: &[Vec<Value>]) -> flow_query::Result<RecordBatch> {
         flow_query::without_padding(flow_query::batch(&self.fields, rows)?, &self.is_padded)
     }
 
-    /// Returns its rows, followed by its error.
+    /// Returns its rows, followed by its error. Batches cannot carry a warning, so that is an error too.
     pub(super) fn into_batches(self) -> flow_query::Result<Batches> {
         let schema = self.batch(&[])?.schema();
         let batches = stream::try_unfold(self, |mut query| async {
-            match query.next().await? {
+            let next = query.next().await?;
+            if let Some(warning) = query.take_warning() {
+                return Err(Error::Failed(warning).into());
+            }
+            match next {
                 Some(batch) => Ok(Some((batch, query))),
                 None => Ok(query.stop().await.map(|()| None)?),
             }

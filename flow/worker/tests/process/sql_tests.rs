@@ -92,6 +92,19 @@ fn a_view_compares_with_exactly_the_given_time() {
 }
 
 #[test]
+fn lost_digits_give_a_warning() {
+    let workspace = Workspace::new("SELECT id * 0.000000000001 * 0.000000000001 AS n FROM items");
+    for (id, is_told) in [(0, false), (1, true)] {
+        workspace.write("in.csv", format!("id\n{id}\n"));
+        let mut test = workspace.flow("test job.sql -i items=in.csv");
+        assert_eq!(
+            (test.exit_code(), test.stderr().contains("a tiny decimal")),
+            (Some(0), is_told)
+        );
+    }
+}
+
+#[test]
 fn files_replace_connectors_and_the_end_of_input_closes_windows() {
     let workspace = Workspace::new(
         "CREATE TABLE clicks (id INT, ts TIMESTAMP(3), p AS PROCTIME(), WATERMARK FOR ts AS ts) WITH ('connector' = 'kafka', 'topic' = 'c', 'format' = 'json');

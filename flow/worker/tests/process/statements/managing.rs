@@ -265,6 +265,14 @@ fn tables_and_plain_views_have_the_values_of_postgresql_or_refuse() {
         INSERT INTO d VALUES (4, 1e-9 * 1e-9, 1e-12 * 1e-12), (5, CAST(1e-12 * 1e-12 AS NUMERIC(38, 18)) + 1, 0)
         UPDATE d SET n = n / 3, fixed = n * 1e-24 WHERE id = 1
         SELECT id, round(n, 18), fixed FROM d WHERE id IN (1, 4, 5) ORDER BY id
+        INSERT INTO d VALUES (6, CAST(1e-12 * 1e-12 AS NUMERIC(38, 18)), round(1e-12 * 1e-12, 18) * 2), (7, 1e-12::float8 * 1e-12 * 1e12, 1e-12 * 1e-12 + 1)
+        SELECT id, round(n, 18), fixed FROM d WHERE id > 5 ORDER BY id
+        CREATE TABLE lists (id INT PRIMARY KEY, n NUMERIC[], fixed NUMERIC(38, 18)[])
+        INSERT INTO lists VALUES (1, ARRAY[1.5, 1e-9 * 1e-9, NULL], ARRAY[1e-12 * 1e-12]), (2, ARRAY[2], NULL), (3, NULL, NULL)
+        UPDATE lists SET n = ARRAY[n[1] * 2, CAST(1e-12 * 1e-12 AS NUMERIC(38, 18))], fixed = ARRAY[n[1] * 1e-24] WHERE id = 1
+        UPDATE lists SET n = '{{2.5}}' WHERE id = 2
+        UPDATE lists SET n = n, fixed = fixed
+        SELECT id, round(n[1], 2), round(n[2], 2), fixed FROM lists ORDER BY id
         SELECT string_agg(s, ',' ORDER BY n) FROM a");
     for sql in script.lines() {
         assert_eq!(ours.sql(sql), theirs.sql(sql), "{sql}");
@@ -304,6 +312,22 @@ fn tables_and_plain_views_have_the_values_of_postgresql_or_refuse() {
         ),
         (
             "INSERT INTO d VALUES (3, (1e-15 / 3)::numeric, 0)",
+            "holds 18 places",
+        ),
+        (
+            "INSERT INTO d VALUES (3, 0, 1e-15 / 3e6 * 1e12)",
+            "round() the step",
+        ),
+        (
+            "INSERT INTO lists VALUES (4, ARRAY[1.5, 1e-12 * 1e-12], NULL)",
+            "holds 18 places",
+        ),
+        (
+            "INSERT INTO lists VALUES (4, ARRAY[1e-15 / 3]::numeric[], NULL)",
+            "holds 18 places",
+        ),
+        (
+            "UPDATE lists SET n = ARRAY[1, n[1] * 1e-24]",
             "holds 18 places",
         ),
         ("SELECT md5((id, k)::text) FROM a", "concat_ws"),

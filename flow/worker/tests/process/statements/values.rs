@@ -144,6 +144,19 @@ fn a_savepoint_passes_on_the_notice_of_lost_digits() {
     cluster
         .psql("CREATE TABLE t (n NUMERIC); INSERT INTO t VALUES (0.000000000001)")
         .succeeds();
+    let stream = |value: &str| {
+        format!(
+            "SELECT {value} AS v FROM t /*+ OPTIONS('scan.startup.mode' = 'earliest-offset') */ LIMIT 1"
+        )
+    };
+    cluster.psql(&stream("n * n")).fails_with(notice);
+    for (value, is_told) in [("n * n", true), ("n::double precision * n", false)] {
+        let mut shell = cluster.shell(&stream(value));
+        assert_eq!(
+            (shell.exit_code(), shell.stderr().contains(notice)),
+            (Some(0), is_told)
+        );
+    }
     let deploy = |value: &str, flags: &str| {
         let script = format!("CREATE TABLE sums AS SELECT count(*) AS c, sum({value}) AS v FROM t");
         cluster.workspace.write("job.sql", script);
@@ -293,11 +306,12 @@ fn captured_types_are_refused_where_they_differ_from_text() {
     let upper = ID.to_uppercase();
     let server = Postgres::start(&format!(
         "CREATE TYPE loose AS (n numeric);
+        CREATE DOMAIN amount AS numeric; CREATE DOMAIN price AS numeric(4, 2);
         CREATE TYPE fixed AS (n numeric(4, 2), s text);
         CREATE TABLE t (id uuid PRIMARY KEY, s text, c char(3), v varchar, ip inet, opens timetz,
-            r numrange, l loose, f fixed, i int4range, z tstzrange, b bit(2));
+            r numrange, l loose, f fixed, i int4range, z tstzrange, b bit(2), a amount[], p price[]);
         INSERT INTO t VALUES ('{ID}', '{upper}', 'a', 'a ', '10.0.0.1', '10:00+02',
-            '[1.0,2)', '(1.0)', '(1,a)', '[1,2]', '[2020-01-01,)', '10')"
+            '[1.0,2)', '(1.0)', '(1,a)', '[1,2]', '[2020-01-01,)', '10', '{{1.0}}', '{{1}}')"
     ));
     let cluster = Cluster::start("");
     let source = format!(
@@ -311,7 +325,7 @@ fn captured_types_are_refused_where_they_differ_from_text() {
     let run = |sql: String| cluster.psql(&sql);
     // A view passes the types on to its readers.
     run(format!(
-        "CREATE TABLE u AS {CAPTURED} SELECT id AS k, s, c, v, ip, opens, r, l, f, i, z, b FROM t"
+        "CREATE TABLE u AS {CAPTURED} SELECT id AS k, s, c, v, ip, opens, r, l, f, i, z, b, a, p FROM t"
     ))
     .succeeds();
 
@@ -344,6 +358,8 @@ fn captured_types_are_refused_where_they_differ_from_text() {
         "SELECT count(*) AS n FROM u GROUP BY l",
         "SELECT count(*) AS n FROM u GROUP BY ROLLUP (r)",
         "SELECT DISTINCT r FROM u",
+        "SELECT DISTINCT a FROM u",
+        "SELECT max(p) AS p FROM u",
         "SELECT r FROM u INTERSECT ALL SELECT r FROM u",
         "SELECT x.k FROM u x JOIN u y ON x.r = y.r",
     ] {
@@ -352,7 +368,7 @@ fn captured_types_are_refused_where_they_differ_from_text() {
         }
     }
     let grouped =
-        "SELECT count(*) AS n FROM (SELECT DISTINCT r::text AS t, ip, f, i, z, b FROM u) d";
+        "SELECT count(*) AS n FROM (SELECT DISTINCT r::text AS t, ip, f, i, z, b, p FROM u) d";
     run(format!("CREATE TABLE grouped AS {grouped}")).succeeds();
     cluster.becomes(grouped, "1\n");
     cluster.becomes("SELECT n FROM grouped", "1\n");
