@@ -156,6 +156,7 @@ pub fn reconcile_slice<D: Disk>(
             }
             let spec = spec_of(topic, index, partition, own, settings);
             let outgrown = outgrown_in(partition, own, known.is_some());
+            let is_successor = shard.held_successors().contains(&id);
             let group = add_replica(shard, spec, outgrown, now);
             apply_reassignment(shard, group, partition);
             if let Some(elected) = partition.unclean {
@@ -166,6 +167,9 @@ pub fn reconcile_slice<D: Disk>(
                     is_pending: elected.is_pending,
                 };
                 shard.elected_unclean(group, election);
+                if is_successor {
+                    shard.backdate_election(group);
+                }
             }
             PartitionLocation::Here(group)
         } else {
@@ -202,6 +206,19 @@ pub(crate) fn is_on(replica: &Replica, (node, directories): (BrokerId, &[Uuid]))
 
 pub(crate) fn directories_of(image: &MetadataImage, node: BrokerId) -> &[Uuid] {
     image.broker(node).map_or(&[], |broker| &broker.directories)
+}
+
+/// Whether the node has yet to create a replica that its start has to hold.
+pub(crate) fn awaits_successor<D: Disk>(
+    shard: &Shard<D>,
+    image: &MetadataImage,
+    node: BrokerId,
+) -> bool {
+    let directories = directories_of(image, node);
+    let partitions = shard.held_successors().iter();
+    let partitions = partitions.filter_map(|&id| image.partition(id));
+    let mut replicas = partitions.flat_map(|it| &it.replicas);
+    replicas.any(|it| it.broker == node && directories.contains(&it.directory))
 }
 
 /// Whether a partition counts on the replica that a node has under this id.
@@ -530,13 +547,13 @@ mod tests {
             topic.partitions = [partition].into_iter().collect();
             let old = reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW).obsolete;
             shard.expect_new_replicas();
-            assert_eq!(shard.awaits_successor(), is_starting);
 
             shard.remove(old[0]);
+            assert_eq!(shard.held_successors().len(), usize::from(is_starting));
             let new = reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW);
             let new = new.places[0].local_group().unwrap();
             assert_eq!(shard.is_held(new), is_starting);
-            assert!(!shard.awaits_successor());
+            assert!(shard.held_successors().is_empty());
         }
     }
 

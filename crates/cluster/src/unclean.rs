@@ -45,6 +45,9 @@ struct Item {
     /// Without an open replica, the one that the node could not open. Release 0.4.0 leaves it out.
     #[prost(uint64, tag = "10")]
     damaged: u64,
+    /// It is a learner whose log adds a voter. Release 0.5.0 leaves it out.
+    #[prost(bool, tag = "11")]
+    may_be_promoted: bool,
 }
 
 impl LogEnds {
@@ -52,7 +55,8 @@ impl LogEnds {
     #[must_use]
     pub fn of<D: Disk>(shard: &Shard<D>, partitions: &[TopicPartition]) -> Self {
         let item = |&partition| {
-            let end = shard.log_end(shard.local_replica(partition)?.0)?;
+            let (group, _) = shard.local_replica(partition)?;
+            let end = shard.log_end(group)?;
             Some(Item {
                 replica: end.replica.0,
                 term: end.term.0,
@@ -64,6 +68,7 @@ impl LogEnds {
                 is_restrained: end.is_restrained,
                 is_corrupt: end.is_corrupt,
                 damaged: 0,
+                may_be_promoted: end.is_learner && shard.gains_voters(group),
             })
         };
         let damaged = shard.damaged().map(|it| (it.partition, it.replica.0));
@@ -102,6 +107,11 @@ impl LogEnds {
             is_restrained: item.is_restrained,
             is_corrupt: item.is_corrupt,
         })
+    }
+
+    /// Whether the learner at this position may be a voter without knowing it.
+    pub(crate) fn may_be_promoted(&self, position: usize) -> bool {
+        (self.items.get(position)).is_some_and(|item| item.may_be_promoted)
     }
 
     /// The replica of the partition at this position that the node could not open.

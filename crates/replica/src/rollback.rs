@@ -71,12 +71,20 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Whether a replica that will be held still waits for the removal of its predecessor.
+    /// The partitions whose next replica on this node will be held.
     #[doc(hidden)]
     #[must_use]
-    pub fn awaits_successor(&self) -> bool {
-        let mut partitions = self.holds.successors.iter();
-        partitions.any(|&partition| self.has_replica(partition))
+    pub fn held_successors(&self) -> &BTreeSet<TopicPartition> {
+        &self.holds.successors
+    }
+
+    /// Treats a replica's unclean election as one from before this start. If the replica has won it,
+    /// it leads only once it is released.
+    #[doc(hidden)]
+    pub fn backdate_election(&mut self, group: GroupId) {
+        if let Some(replica) = self.replicas.get_mut(&group) {
+            replica.was_elected_before_start = true;
+        }
     }
 
     /// The replica neither votes nor acknowledges until it is released.

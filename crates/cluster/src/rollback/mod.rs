@@ -37,6 +37,7 @@ use self::survey::{Response, Responses, Survey};
 #[doc(hidden)]
 pub use self::terms::{term_after_restore, term_of_clock, term_of_election};
 use crate::Follower;
+use crate::local_replicas::awaits_successor;
 use crate::metadata_log::METADATA_PARTITION;
 use crate::unclean::{LogEnds, PARTITIONS_MAX};
 
@@ -371,8 +372,12 @@ impl Guard {
         }
         for (position, &partition) in partitions.iter().enumerate() {
             let responses = self.responses.entry(partition).or_default();
-            let (open, damaged) = (ends.get(position), ends.damaged(position));
-            responses.insert(from, Response { open, damaged });
+            let response = Response {
+                open: ends.get(position),
+                damaged: ends.damaged(position),
+                may_be_promoted: ends.may_be_promoted(position),
+            };
+            responses.insert(from, response);
         }
     }
 
@@ -513,7 +518,7 @@ impl Guard {
         // For each node: the partitions to query, and whether a response about one is still
         // missing.
         let mut queries = BTreeMap::<BrokerId, (Vec<TopicPartition>, bool)>::new();
-        let mut is_settled = image.is_some() && !shard.awaits_successor();
+        let mut is_settled = image.is_some_and(|image| !awaits_successor(shard, image, self.node));
         for group in restrained {
             let Some(partition) = shard.partition_of(group) else {
                 continue;

@@ -19,6 +19,8 @@ pub(super) struct Response {
     pub(super) open: Option<LogEnd>,
     /// A replica that the node could not open. Its files may return.
     pub(super) damaged: Option<ReplicaId>,
+    /// The open replica is a learner, but a leader may already have counted it as a voter.
+    pub(super) may_be_promoted: bool,
 }
 
 /// The responses about one partition.
@@ -40,6 +42,8 @@ pub(super) struct Survey<'a> {
     pub(super) missing: BTreeSet<BrokerId>,
     /// Those of them that have responded without a log end, because their replicas are damaged.
     damaged: Vec<BrokerId>,
+    /// See [`Response::may_be_promoted`].
+    promoted: Vec<BrokerId>,
     ends: Vec<(BrokerId, &'a LogEnd)>,
 }
 
@@ -96,6 +100,7 @@ impl<'a> Survey<'a> {
         nodes.remove(&node);
 
         let missing = nodes.iter().filter(|node| !responses.contains_key(node));
+        let promoted = responses.iter().filter(|(_, it)| it.may_be_promoted);
         Some(Self {
             group,
             partition,
@@ -104,6 +109,7 @@ impl<'a> Survey<'a> {
             is_growing: false,
             missing: missing.copied().collect(),
             damaged,
+            promoted: promoted.map(|(&node, _)| node).collect(),
             nodes,
             ends,
         })
@@ -177,7 +183,7 @@ impl<'a> Survey<'a> {
     /// A learner may be ahead with entries that were never committed, and cannot be elected. It
     /// counts only after a rollback of the sole voter, because it then has the only copy. A
     /// former voter that has missed its removal still reports itself as a voter, so the most complete
-    /// log decides too.
+    /// log decides too. After any rollback, a learner counts whose promotion may have been committed.
     pub(super) fn floor(
         &self,
         is_rolled_back: bool,
@@ -187,8 +193,9 @@ impl<'a> Survey<'a> {
         let best = others().max_by_key(|end| end.last);
         let was_alone = best.is_some_and(|best| best.voters == [self.own.replica]);
         let takes_learners = is_rolled_back && (was_alone || others().all(|end| !end.votes()));
+        let takes = |node| takes_learners || is_rolled_back && self.promoted.contains(&node);
         let ends = self.ends.iter();
-        let ends = ends.filter(|&&(node, end)| counts(node) && (takes_learners || end.votes()));
+        let ends = ends.filter(|&&(node, end)| counts(node) && (takes(node) || end.votes()));
         ends.map(|(_, end)| end.last).max().unwrap_or_default()
     }
 
@@ -244,13 +251,15 @@ mod tests {
     }
 
     #[test]
-    fn learner_counts_only_after_a_rollback_of_the_sole_voter() {
-        // The voters that the learner knows, what replica 2 takes for them, and the floor.
-        for (voters, stale_voters, is_rolled_back, floor) in [
-            (&[1][..], &[1][..], true, 73),
-            (&[1], &[1, 2, 3], true, 73),
-            (&[1], &[1, 2, 3], false, 58),
-            (&[1, 2], &[1, 2], true, 58),
+    fn learner_counts_only_if_a_rollback_may_have_left_it_the_only_copy() {
+        // The first two are the voters as the learner and as replica 2 know them.
+        for (voters, stale_voters, is_promoted, is_rolled_back, floor) in [
+            (&[1][..], &[1][..], false, true, 73),
+            (&[1], &[1, 2, 3], false, true, 73),
+            (&[1], &[1, 2, 3], false, false, 58),
+            (&[1, 2], &[1, 2], false, true, 58),
+            (&[1, 2], &[1, 2], true, true, 73),
+            (&[1, 2], &[1, 2], true, false, 58),
         ] {
             let (other, learner) = (end(2, 58, stale_voters), end(3, 73, voters));
             let survey = Survey {
@@ -262,6 +271,7 @@ mod tests {
                 nodes: BTreeSet::new(),
                 missing: BTreeSet::new(),
                 damaged: Vec::new(),
+                promoted: Vec::from_iter(is_promoted.then_some(BrokerId(3))),
                 ends: vec![(BrokerId(2), &other), (BrokerId(3), &learner)],
             };
             let found = survey.floor(is_rolled_back, |_| true).1;
