@@ -41,6 +41,7 @@ use std::time::Duration;
 
 use flow_connect::tables::catalog_tables;
 use flow_connector_api::table::Context;
+use flow_model::exact::DIGITS_REMEDY;
 use flow_state::cluster::Cluster;
 use flow_state::names::topic_name;
 use flow_state::{Error, LocalStore, MemoryBudget, Result, clock};
@@ -94,6 +95,7 @@ pub struct RunningJob {
     warnings: Warnings,
     incomplete: watch::Receiver<Option<String>>,
     suspected_losses: watch::Receiver<Vec<String>>,
+    caveats: watch::Receiver<Caveats>,
     bad_record: watch::Receiver<Option<BadRecord>>,
     announcer: Announcer,
     recent: Mutex<Recent>,
@@ -122,6 +124,7 @@ impl RunningJob {
         let bad_record = control.bad_record.subscribe();
         let incomplete = control.incomplete.subscribe();
         let suspected_losses = control.suspected_losses.subscribe();
+        let caveats = control.outputs.caveats.subscribe();
         let (stop, status, upgrade) = (
             Arc::clone(&control.stop),
             control.status.subscribe(),
@@ -153,6 +156,7 @@ impl RunningJob {
             warnings,
             incomplete,
             suspected_losses,
+            caveats,
             bad_record,
             announcer,
             recent: Mutex::default(),
@@ -188,7 +192,13 @@ impl RunningJob {
     /// Returns what needs a person although the job runs, such as rows that will expire.
     #[doc(hidden)]
     pub fn warnings(&self) -> Vec<String> {
-        [self.warnings.reported(), self.suspected_losses()].concat()
+        let mut all = [self.warnings.reported(), self.suspected_losses()].concat();
+        if self.caveats.borrow().has_lost_digits {
+            all.push(format!(
+                "the job has rounded a tiny decimal to zero or to a few digits; {DIGITS_REMEDY}"
+            ));
+        }
+        all
     }
 
     /// Says why the committed results may equal no state of the job's input, as during a backfill.

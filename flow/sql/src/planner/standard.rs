@@ -8,6 +8,7 @@ use flow_plan::{Aggregate, Reducer};
 use super::Planner;
 use super::cluster::Rules;
 use crate::ast::{Declared, Object, Select, Statement, Term, TermKind};
+use crate::length::PLAIN_NUMERIC;
 use crate::parse::is_only_in_streams;
 
 pub(super) const CLOCKS: [&str; 4] = ["NOW", "CURRENT_TIMESTAMP", "CURRENT_DATE", "LOCALTIMESTAMP"];
@@ -175,7 +176,10 @@ impl Planner<'_> {
                 && numeric::may_be_rounded(&value.data_type)
                 && to.data_type.digits().is_some()
                 && to.data_type.scale() < value.data_type.scale();
+            // PostgreSQL does not round for a `numeric` without a scale.
+            let is_plain = self.cluster.keeps_decimals() && to.summary == PLAIN_NUMERIC;
             match agreed.filter(|_| !or_null) {
+                Some(cast) if is_plain => return Ok(numeric::storing(cast)),
                 Some(cast) if drops_places => return Ok(numeric::rounding(cast)),
                 Some(cast) => return Ok(cast),
                 None => self.allow_difference(|| {

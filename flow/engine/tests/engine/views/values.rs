@@ -237,6 +237,7 @@ fn a_view_tells_when_its_places_leave_too_little_of_a_number() {
         ("SELECT x::double precision * x FROM t", 8, false),
         ("SELECT CAST(x * x + x AS DECIMAL(9, 2)) FROM t", 8, false),
         ("SELECT CAST(x * x AS INT) FROM t", 8, false),
+        ("SELECT CAST(x * x AS NUMERIC) FROM t", 8, true),
         ("SELECT CAST(x * x * 1000 AS DECIMAL(9, 2)) FROM t", 8, true),
     ] {
         for threads in [1, 3] {

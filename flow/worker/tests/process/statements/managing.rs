@@ -319,6 +319,10 @@ fn tables_and_plain_views_have_the_values_of_postgresql_or_refuse() {
             "round() the step",
         ),
         (
+            "INSERT INTO d VALUES (3, 0, (1e-12 * 1e-12)::numeric * 1e12)",
+            "round() the step",
+        ),
+        (
             "INSERT INTO lists VALUES (4, ARRAY[1.5, 1e-12 * 1e-12], NULL)",
             "holds 18 places",
         ),

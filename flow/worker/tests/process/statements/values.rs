@@ -173,6 +173,17 @@ fn a_savepoint_passes_on_the_notice_of_lost_digits() {
     cluster.psql("INSERT INTO t VALUES (1)").succeeds();
     deploy("n * n", "--from-savepoint s --allow-drop");
     cluster.becomes_with_notice("SELECT c FROM sums", "2\n", notice);
+
+    // A job cannot tell the readers of a table that others write too.
+    cluster.psql("CREATE TABLE squares (n NUMERIC)").succeeds();
+    let script = "INSERT INTO squares SELECT n * n FROM t";
+    cluster.workspace.write("square.sql", script);
+    cluster.flow("deploy square.sql").succeeds();
+    wait_until("the job has a warning", || {
+        let jobs = cluster.psql("SHOW JOBS").succeeds();
+        let mut lines = jobs.lines();
+        lines.any(|it| it.starts_with("square") && it.contains(notice))
+    });
 }
 
 #[test]
