@@ -55,6 +55,12 @@ impl Function {
     pub fn name(&self) -> &str {
         self.name
     }
+
+    /// Whether it is PostgreSQL's variant of Flink's function of that name.
+    #[doc(hidden)]
+    pub fn is_standard(&self) -> bool {
+        self.parameters == " STANDARD"
+    }
 }
 
 impl PartialEq for Function {

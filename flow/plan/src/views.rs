@@ -16,6 +16,8 @@ const EXACT: &str = "exact";
 const VIEW: &str = "view";
 const READ: &str = "read";
 const DEPARTS: &str = "departs";
+const EARLIER: &str = "earlier";
+const LATE_TOTAL: &str = "late-total";
 
 fn finding(table: &str, what: &str) -> String {
     format!("{FINDING}{table}/{what}")
@@ -147,6 +149,44 @@ impl Plan {
     #[doc(hidden)]
     pub fn departs_from_query(&self) -> bool {
         self.settings.all.contains_key(&finding("", DEPARTS))
+    }
+
+    /// Records what [`Self::has_late_total`] returns. Call it after [`Self::find_views`].
+    #[doc(hidden)]
+    pub fn set_has_late_total(&mut self) {
+        self.settings
+            .all
+            .insert(finding("", LATE_TOTAL), String::new());
+    }
+
+    /// Whether a statement with the rules of release 0.5.0 has a total that appears only with the
+    /// first row of its input.
+    #[doc(hidden)]
+    pub fn has_late_total(&self) -> bool {
+        self.settings.all.contains_key(&finding("", LATE_TOTAL))
+    }
+
+    /// Records the sinks whose statements have PostgreSQL's semantics by the rules of release 0.5.0.
+    /// Call it after [`Self::find_views`].
+    #[doc(hidden)]
+    pub fn set_earlier_sinks(&mut self, earlier: &[usize]) {
+        for sink in earlier {
+            // A finding is about a table, which a statement with Flink's semantics may write too.
+            let name = &self.sinks[*sink].table.name;
+            let mut sinks = self.sinks.iter().enumerate();
+            if sinks.all(|(at, it)| it.table.name != *name || earlier.contains(&at)) {
+                self.settings
+                    .all
+                    .insert(finding(name, EARLIER), String::new());
+            }
+        }
+    }
+
+    /// Whether a node feeds only [such sinks](Self::set_earlier_sinks), so that a sum which overflows
+    /// is an error.
+    #[doc(hidden)]
+    pub fn checks_sums(&self, node: usize) -> bool {
+        !self.feeding(|sink| !self.has_finding(sink, EARLIER))[node]
     }
 
     /// Whether a sink gets only the net change of each commit.

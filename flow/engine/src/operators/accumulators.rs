@@ -22,6 +22,8 @@ const ACCUMULATOR: i64 = 2;
 const RESULT: i64 = 3;
 const EXPIRIES: i64 = 4;
 
+const SUM_OUT_OF_RANGE: &str = "a sum is out of range for its type; divide its terms by a constant";
+
 /// Finds the function of a call, if the user wrote it.
 pub(super) type UserFunctions<'a> = &'a dyn Fn(&Aggregate) -> Option<SharedFunction>;
 
@@ -318,6 +320,12 @@ fn add(counter: &mut Value, weight: i64) {
     }
 }
 
+/// Whether adding `term` to `before` has overflowed. That makes a decimal NULL and a double infinite.
+fn has_overflowed(before: &Value, term: &Value, sum: &Value) -> bool {
+    let is_infinite = |it: &Value| matches!(it, Value::Double(number) if number.is_infinite());
+    sum.is_null() || (is_infinite(sum) && !is_infinite(before) && !is_infinite(term))
+}
+
 fn named(prefix: &[u8], values: &[Value]) -> Vec<u8> {
     [prefix, &codec::to_bytes(values)].concat()
 }
@@ -514,7 +522,7 @@ impl Call {
             (Reducer::Count, _) => add(&mut slots[0], weight),
             (Reducer::Sum | Reducer::Avg, _) => {
                 add(&mut slots[0], weight);
-                slots[1] = match value {
+                let sum = match value {
                     _ if self.sums_exactly(&slots[1]) => exact::add(&slots[1], value, weight),
                     Value::Double(value) => {
                         self.narrowed(slots[1].as_double() + value * weight as f64)
@@ -530,6 +538,10 @@ impl Call {
                         .wrapping_add(value.as_int().wrapping_mul(weight))
                         .into(),
                 };
+                if scope.checks_sums && has_overflowed(&slots[1], value, &sum) {
+                    return Err(SUM_OUT_OF_RANGE.to_owned());
+                }
+                slots[1] = sum;
             }
             _ if self.aggregate.is_spread() => {
                 add(&mut slots[0], weight);
@@ -692,6 +704,8 @@ impl Call {
                         decimal::divide((sum, *scale), (divisor.into(), 0), (38, data_type.scale()))
                             .into()
                     }
+                    // Merged decimals have overflowed.
+                    _ if scope.checks_sums => return Err(SUM_OUT_OF_RANGE.to_owned()),
                     _ => Value::Null,
                 }
             }

@@ -69,6 +69,16 @@ impl Control {
         }
     }
 
+    /// Waits until the readers of the job's tables can see whether the rules of release 0.5.0 may
+    /// give other results than its query.
+    pub(crate) async fn announce_computes_otherwise(&self, computes_otherwise: bool) {
+        if self.outputs.caveats.borrow().computes_otherwise != computes_otherwise {
+            self.outputs
+                .update(|it| it.caveats.computes_otherwise = computes_otherwise)
+                .await;
+        }
+    }
+
     pub(crate) fn set_suspected_losses(&self, losses: Vec<String>) {
         self.suspected_losses
             .send_if_modified(|known| std::mem::replace(known, losses) != *known);

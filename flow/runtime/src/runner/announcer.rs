@@ -68,7 +68,8 @@ pub(super) async fn open(
                 Ok(Err(_)) | Err(_) => earlier.as_ref().is_some_and(|it| it.compares_as_text),
             };
         Caveats {
-            computes_otherwise: hazards.retracts_doubles || hazards.departs,
+            // The job adds a missing total once it has restored its state.
+            computes_otherwise: hazards.computes_otherwise(),
             compares_as_text,
             // The job corrects this once it has restored its state.
             has_lost_digits: earlier.as_ref().is_some_and(|it| it.has_lost_digits),

@@ -39,6 +39,8 @@ struct Origin {
     texts: Vec<Column>,
     /// Whether it is NULL or was cast from an integer of at most 32 bits, whose sums a double holds exactly.
     is_small_integer: bool,
+    /// Whether it can be NaN, or contain that.
+    may_be_nan: bool,
 }
 
 /// What a plan does with a column of text.
@@ -95,9 +97,9 @@ impl Use {
 #[derive(Default)]
 pub(super) struct Hazards {
     /// Whether a double is subtracted from a running sum.
-    pub(super) retracts_doubles: bool,
-    /// See [`Plan::departs_from_query`].
-    pub(super) departs: bool,
+    retracts_doubles: bool,
+    /// Whether it [departs from its query](Plan::departs_from_query), or can mistake NaN.
+    departs: bool,
     uses: Vec<(Column, Use)>,
     /// The topics that it reads as captured tables.
     captured: BTreeSet<String>,
@@ -131,6 +133,24 @@ fn origin_at(input: &[Origin], column: usize) -> Origin {
     input.get(column).cloned().unwrap_or_default()
 }
 
+fn can_hold_nan(data_type: &DataType) -> bool {
+    data_type.is_approximate() || matches!(data_type, DataType::Array(_) | DataType::Row(_))
+}
+
+/// Whether it is the engine's own comparison, for which NaN is neither equal to itself nor the
+/// greatest number. A test of a subquery has one wherever it is not the key of a join.
+fn mistakes_nan(expr: &Expr, operands: &[Origin]) -> bool {
+    let ExprKind::Call(function, _) = &expr.kind else {
+        return false;
+    };
+    let meets_nan = match function.name() {
+        "=" | "<>" => operands.iter().all(|it| it.may_be_nan),
+        "<" | "<=" | ">" | ">=" => operands.iter().any(|it| it.may_be_nan),
+        _ => false,
+    };
+    meets_nan && !function.is_standard()
+}
+
 impl Hazards {
     /// Finds none in a job of a later release, or in statements with Flink's semantics.
     pub(super) fn of(job: &Job) -> Self {
@@ -155,6 +175,7 @@ impl Hazards {
                 if !matches!(column.data_type, DataType::String | DataType::Array(_)) {
                     origin.texts.clear();
                 }
+                origin.may_be_nan &= can_hold_nan(&column.data_type);
             }
             origins.push(own);
         }
@@ -171,9 +192,11 @@ impl Hazards {
             Operator::Source(source, _) => {
                 let table = &plan.sources[*source].table;
                 let topic = table.options.get("topic").unwrap_or_default().trim();
+                let is_plain_json = table.options.get("value.format") == Some("json-strict");
                 input.extend(table.columns.iter().map(|column| Origin {
                     texts: vec![(topic.to_owned(), column.name.clone())],
                     is_small_integer: false,
+                    may_be_nan: !is_plain_json,
                 }));
             }
             Operator::Project(exprs) => {
@@ -188,6 +211,7 @@ impl Hazards {
                     let other = std::mem::take(&mut input[at]);
                     let first = &mut input[at % node.columns.len()];
                     first.is_small_integer &= other.is_small_integer;
+                    first.may_be_nan |= other.may_be_nan;
                     first.add_texts(&other);
                 }
             }
@@ -239,6 +263,11 @@ impl Hazards {
             // After a change, it goes on from the sum before that row.
             Keyed::SortedOver(over) => {
                 let slides = matches!(over.frame, Frame::Rows(Some(_)));
+                // NaN is sorted as in PostgreSQL, but is not its own peer.
+                let has_peers = matches!(over.frame, Frame::Range(_))
+                    || matches!(over.call.reducer, Reducer::Rank | Reducer::DenseRank);
+                let may_be_nan = |it: &SortKey| origin_at(&input, it.column).may_be_nan;
+                self.departs |= has_peers && over.order.iter().any(may_be_nan);
                 (std::slice::from_ref(&over.call), &over.order, slides)
             }
             Keyed::Rank(rank) => (&[], &rank.order, false),
@@ -285,8 +314,8 @@ impl Hazards {
         };
         self.retracts_doubles |= retracts && rounds && call.data_type.is_approximate();
         Origin {
-            texts: argument.texts,
             is_small_integer: false,
+            ..argument
         }
     }
 
@@ -299,8 +328,13 @@ impl Hazards {
         };
         let origins = Vec::from_iter(arguments.iter().map(|it| self.evaluate(it, input)));
         let is_small = |it: &Expr| it.data_type.is_integer() && it.data_type != DataType::BigInt;
+        self.departs |= mistakes_nan(expr, &origins);
+        let parses = name == "CAST" && arguments.iter().any(|it| it.data_type == DataType::String);
+        let is_nan = matches!(expr.as_literal(), Some(Value::Double(it)) if it.is_nan());
         let mut result = Origin {
             texts: Vec::new(),
+            may_be_nan: can_hold_nan(&expr.data_type)
+                && (parses || is_nan || origins.iter().any(|it| it.may_be_nan)),
             is_small_integer: match name {
                 "CAST" => expr.data_type == DataType::Double && arguments.iter().all(is_small),
                 _ => expr.as_literal().is_some_and(Value::is_null),
@@ -335,6 +369,11 @@ impl Hazards {
         for column in &origin.texts {
             self.uses.push((column.clone(), how()));
         }
+    }
+
+    /// Whether the results can differ at any time, whatever the source types are.
+    pub(super) fn computes_otherwise(&self) -> bool {
+        self.retracts_doubles || self.departs
     }
 
     /// Whether the results can depend on the source types of its inputs.
@@ -444,6 +483,11 @@ mod tests {
             SELECT id, floor(n / ?) AS a FROM t | 2.0 / 0.1 | 2
             SELECT s, ceil(avg(CAST(n AS ?))) AS a FROM t GROUP BY s | DECIMAL(9, 2) | BIGINT
             SELECT id FROM t WHERE x IN (1, ?) | x + 1 | 2
+            SELECT id, rank() OVER (ORDER BY ?) AS a FROM t | x + 1 | n / 2.0
+            SELECT id, ?() OVER (ORDER BY x) AS a FROM t | dense_rank | row_number
+            SELECT id, count(*) OVER (ORDER BY ?) AS a FROM t | x | n
+            SELECT id FROM t WHERE (x, n) ? (SELECT x, n FROM t) | NOT IN | IN
+            SELECT id FROM t WHERE x > ? | ANY (SELECT x FROM t) | 1
             SELECT id, -n AS N FROM t ORDER BY ? LIMIT 2 | n | id
             SELECT id FROM (SELECT id FROM (SELECT id FROM t ?) a) b LIMIT 2 | ORDER BY n | WHERE n > 0
             SELECT id, CAST(? AS DECIMAL(9, 3)) AS a FROM t | CAST(x AS REAL) | n

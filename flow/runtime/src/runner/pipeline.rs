@@ -17,6 +17,7 @@ use super::boundaries::{Boundaries, Ending, Facts};
 use super::cache_limit::CacheLimit;
 use super::committer::Committer;
 use super::dropped::DroppedRows;
+use super::earlier_rules::Hazards;
 use super::frontier::Frontier;
 use super::holdback::{self, Holdback};
 use super::inputs::{Inputs, Next, has_only_views};
@@ -82,6 +83,9 @@ pub(super) struct Pipeline<'a> {
     was_releasing: bool,
     /// Whether the state has the mark of [`lost_digits`].
     has_lost_digits: bool,
+    /// Whether the last submitted epoch may lack a total, if the notice about the rules of release
+    /// 0.5.0 depends on that.
+    lacks_total: Option<bool>,
     goal: Option<Goal<'a>>,
     /// Whether the states may have rows of a source that the script no longer reads.
     has_retired_rows: bool,
@@ -140,6 +144,8 @@ impl<'a> Pipeline<'a> {
             active_at: tables.all(is_kafka).then(clock::now),
             outdated: None,
             has_retired_rows: false,
+            lacks_total: (job.plan.has_late_total() && !Hazards::of(job).computes_otherwise())
+                .then(|| engine.may_lack_total()),
             engine,
             _functions: functions,
             pauses,
@@ -258,6 +264,7 @@ impl<'a> Pipeline<'a> {
             self.boundaries.learn_from_last_run(control);
             self.runtime
                 .block_on(control.announce_lost_digits(self.has_lost_digits));
+            self.announce_total(control);
         }
         self.publish(control, false);
         self.report(control);
@@ -585,8 +592,19 @@ impl<'a> Pipeline<'a> {
                     status.phase == Phase::Running && status.error.replace(error).is_none()
                 });
             }
+            if is_committed {
+                self.announce_total(control);
+            }
             self.boundaries
                 .publish(control, self.committer.opened_at, is_committed);
+        }
+    }
+
+    /// Tells readers whether a total may be missing. All submitted epochs must be committed.
+    fn announce_total(&self, control: &Control) {
+        if let Some(lacks_total) = self.lacks_total {
+            self.runtime
+                .block_on(control.announce_computes_otherwise(lacks_total));
         }
     }
 
@@ -673,6 +691,7 @@ impl<'a> Pipeline<'a> {
                 .commit_ahead(recorder.end_epoch(&self.store, &mut epoch)?)?;
         }
         self.submit(epoch)?;
+        self.lacks_total = self.lacks_total.map(|_| self.engine.may_lack_total());
         let (mut memory, engine, _) = self.parts();
         memory.shrink_cache(engine)?;
         self.epoch_started = clock::now();

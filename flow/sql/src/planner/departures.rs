@@ -19,6 +19,10 @@ use crate::ast::{Term, TermKind};
 pub(super) struct Departures {
     /// Whether a result can differ.
     pub(super) are_found: bool,
+    /// Whether a total appears only with the first row of its input.
+    pub(super) has_late_total: bool,
+    /// The sinks of those statements.
+    pub(super) sinks: Vec<usize>,
     /// Whether a quotient or an average is a double, and a `numeric` in PostgreSQL.
     has_quotient: bool,
     /// The places of those that divide by a whole number once, so that their whole part is right.
@@ -85,7 +89,7 @@ fn is_outer_join(node: &Node) -> bool {
 }
 
 impl Planner<'_> {
-    fn has_earlier_rules(&self) -> bool {
+    pub(super) fn has_earlier_rules(&self) -> bool {
         self.cluster.rules != Rules::Flink && !self.cluster.is_exact()
     }
 
@@ -93,6 +97,15 @@ impl Planner<'_> {
     pub(super) fn note_departure(&mut self, can_differ: bool) {
         if can_differ && self.has_earlier_rules() {
             self.cluster.departures.are_found = true;
+        }
+    }
+
+    /// Notes a total that `is_missing` while `input` has no rows. If those are never deleted, the
+    /// running job can tell when that ends.
+    pub(super) fn note_total(&mut self, input: usize, is_missing: bool) {
+        if is_missing && self.cluster.rules == Rules::Query && self.has_earlier_rules() {
+            self.note_departure(self.node(input).updates);
+            self.cluster.departures.has_late_total = true;
         }
     }
 

@@ -230,12 +230,10 @@ impl Planner<'_> {
                 }
             });
         }
-        // Without a row of its own, a total disappears with the last row of its input.
-        let may_lose_total = self.node(input).updates && self.cluster.rules == super::Rules::Query;
         let input = if sets.len() > 1 {
             let copies = self.copy_into_sets(input, &sets, &keys, &items[key_count..], &written)?;
             let totals = sets.iter().take_while(|it| it.is_empty()).count();
-            self.note_departure(totals > 0 && may_lose_total);
+            self.note_total(input, totals > 0);
             if totals > 0 && self.cluster.is_exact() && self.has_row_without_input(&calls) {
                 let known = Vec::from_iter((0..totals).map(|set| Some((keys.len(), number(set)))));
                 self.with_ignored_rows(copies, self.identity(copies), &mut calls, &known)
@@ -249,7 +247,7 @@ impl Planner<'_> {
             self.with_ignored_rows(input, items, &mut calls, &[None])
                 .at(position)?
         } else {
-            self.note_departure(keys.is_empty() && may_lose_total && self.creates_table);
+            self.note_total(input, keys.is_empty() && self.creates_table);
             self.project(input, items)
         };
         let ttl_ms = if let [only] = &select.from[..] {

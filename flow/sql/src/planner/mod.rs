@@ -288,6 +288,10 @@ impl<'a> Planner<'a> {
         if self.cluster.departures.are_found {
             plan.set_departs_from_query();
         }
+        if self.cluster.departures.has_late_total {
+            plan.set_has_late_total();
+        }
+        plan.set_earlier_sinks(&self.cluster.departures.sinks);
         for (path, entry) in &self.catalog {
             if let catalog::Entry::Table(table) = entry {
                 for (column, source) in &table.source_types {

@@ -1,7 +1,7 @@
 //! Errors that are retracted, and exact numbers. The expected values are those of PostgreSQL 15.
 
 use flow_engine::InputState;
-use flow_model::{DataType, SourceType, Value, exact};
+use flow_model::{DataType, Row, SourceType, Value, exact};
 
 use super::{Cluster, NUMBERS, View};
 use crate::job::{Job, row};
@@ -302,6 +302,60 @@ fn a_job_of_an_earlier_release_keeps_its_types_and_states() {
     );
     let names = Vec::from_iter(plan.states().into_iter().map(|it| it.name));
     assert_eq!(names, ["v/Rank()", "v/Aggregate()", "v/OldRows(id)"]);
+}
+
+fn earlier_plan(columns: &str, query: &str) -> flow_plan::Plan {
+    let earlier = Cluster {
+        has_exact_rules: false,
+        ..Cluster::new(columns)
+    };
+    earlier.plan(query).expect(query)
+}
+
+#[test]
+fn a_sum_that_overflows_stops_a_job_of_an_earlier_release_unless_it_has_flinks_rules() {
+    const QUERY: &str = "SELECT id, sum(x) AS s FROM events GROUP BY id";
+    let large = 10_i128.pow(37);
+    for (column, term, overflows) in [
+        ("x DECIMAL(38, 0)", Value::Decimal(6 * large), true),
+        ("x DECIMAL(38, 0)", Value::Decimal(4 * large), false),
+        ("x DOUBLE", Value::Double(f64::MAX), true),
+        ("x DOUBLE", Value::Double(f64::INFINITY), false),
+    ] {
+        let fails = |mut job: Job| {
+            let rows = vec![Row::insert(vec![Value::Int(1), term.clone()]); 2];
+            job.engine.push(0, "0", rows, 0).is_err() || job.engine.finish_epoch(0).is_err()
+        };
+        let earlier = Job::of_plan(earlier_plan(column, QUERY));
+        assert_eq!(fails(earlier), overflows, "{term:?}");
+        let declared = format!("CREATE TABLE events (id INT, {column}); {QUERY}");
+        assert!(!fails(Job::of_script(&declared)), "{term:?}");
+    }
+}
+
+#[test]
+fn a_job_of_an_earlier_release_lacks_a_total_until_a_row_passes_its_filter() {
+    for (query, is_late) in [
+        ("SELECT count(*) / 2 AS n FROM events WHERE a > 0", true),
+        (
+            "SELECT a, count(*) AS n FROM events WHERE a > 0 GROUP BY ROLLUP (a)",
+            true,
+        ),
+        ("SELECT count(*) AS n FROM events WHERE a > 0", false),
+        (
+            "SELECT a, count(*) AS n FROM events WHERE a > 0 GROUP BY a",
+            false,
+        ),
+    ] {
+        let mut job = Job::of_plan(earlier_plan(NUMBERS, query));
+        for (a, is_missing) in [(0, is_late), (1, false)] {
+            job.push("events", &[Row::insert(vec![Value::Int(a); 3])]);
+            job.end_epoch();
+            assert_eq!(job.engine.may_lack_total(), is_missing, "{query}");
+            job.restart(1);
+            assert_eq!(job.engine.may_lack_total(), is_missing, "{query}");
+        }
+    }
 }
 
 #[test]
