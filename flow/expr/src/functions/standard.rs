@@ -55,7 +55,8 @@ pub fn call(name: &str, args: Vec<Expr>) -> Result<Option<Expr>> {
                 return Ok(None);
             };
             let has_doubles = args.iter().any(|it| it.data_type.is_approximate());
-            match has_doubles && name != "IS DISTINCT FROM" {
+            match has_doubles {
+                true if name == "IS DISTINCT FROM" => distinguish_doubles(args),
                 true => compare_doubles(name, args),
                 false => same(args),
             }
@@ -279,6 +280,15 @@ fn compare_doubles(name: &str, args: Vec<Expr>) -> Result<Expr> {
     let mut call = marked(name, args).takes(&[Number, Number])?;
     call.unify(|_| true)?;
     call.binary(T::Boolean, move |a, b| Ok(holds(order(a, b)).into()))
+}
+
+/// NaN is not distinct from itself. The call is not [marked], so that stored jobs keep their plans.
+fn distinguish_doubles(args: Vec<Expr>) -> Result<Expr> {
+    let is_nan = |it: &Value| matches!(it, Value::Double(number) if number.is_nan());
+    let call = super::comparison::comparable(Call::new("IS DISTINCT FROM", args))?;
+    call.nullable(T::Boolean, 0, move |a| {
+        Ok(a[0] != a[1] && !a.iter().all(is_nan))
+    })
 }
 
 fn convert(expr: &Expr, to: &T) -> Result<Expr> {

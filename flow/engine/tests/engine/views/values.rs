@@ -279,6 +279,17 @@ fn an_insert_tells_when_a_numeric_without_a_scale_keeps_too_little() {
 }
 
 #[test]
+fn nan_is_not_distinct_from_itself() {
+    let query = "SELECT count(*) FROM t WHERE x IS DISTINCT FROM y";
+    let nan = || Value::Double(f64::NAN);
+    for (y, expected) in [(nan(), "0"), (Value::Double(1.0), "1"), (Value::Null, "1")] {
+        let mut view = View::new("x DOUBLE, y DOUBLE", query);
+        view.set("t", 1, &[nan(), y]);
+        assert_eq!(view.commit(), expected);
+    }
+}
+
+#[test]
 fn flinks_rounding_is_no_loss() {
     let mut job = Job::new("SELECT CAST(v AS DECIMAL(38, 20)) / 3000000000000000000 FROM a");
     job.push("a", &[row(1, 1, 0)]);
