@@ -6,7 +6,7 @@ use std::ops::Range;
 use thalweg_log::disk::Disk;
 use thalweg_log::{GroupId, LogConfig};
 use thalweg_metadata::controller::ReassignmentCompleted;
-use thalweg_metadata::image::{MetadataImage, PartitionImage, TopicImage};
+use thalweg_metadata::image::{MetadataImage, PartitionImage, SoleVoter, TopicImage};
 use thalweg_metadata::record::Replica;
 use thalweg_model::defect::{self, Defect};
 use thalweg_model::{BrokerId, Now, PartitionIndex, ReplicaId, Term, TopicPartition, Uuid};
@@ -152,6 +152,11 @@ pub fn reconcile_slice<D: Disk>(
                     .sole_voter
                     .filter(|candidate| candidate.replica != own.id);
                 let other = other.filter(|_| partition.target_replicas().len() > 1);
+                // A reassignment may have removed a replica that never used its grant.
+                let other = other.filter(|grant| {
+                    let mut replicas = partition.replicas.iter();
+                    grant.replica == SoleVoter::NONE || replicas.any(|it| it.id == grant.replica)
+                });
                 shard.supersede(group, other.map(|candidate| candidate.term));
             }
             let spec = spec_of(topic, index, partition, own, settings);
@@ -411,10 +416,13 @@ pub use self::{
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use thalweg_log::disk::SimDisk;
     use thalweg_log::journal::JournalOptions;
     use thalweg_log::limits::MANIFEST_BYTES_MIN;
     use thalweg_metadata::MetadataRecord;
+    use thalweg_metadata::image::ReassignmentState;
     use thalweg_metadata::record::TopicCreated;
     use thalweg_model::{LeaderEpoch, Tick, Timestamp};
     use thalweg_replica::{Effect, ShardConfig};
@@ -554,6 +562,42 @@ mod tests {
             let new = new.places[0].local_group().unwrap();
             assert_eq!(shard.is_held(new), is_starting);
             assert!(shard.held_successors().is_empty());
+        }
+    }
+
+    #[test]
+    fn only_the_grant_of_a_remaining_replica_keeps_a_sole_voter_from_leading() {
+        for (granted, may_lead) in [(2, false), (0, false), (7, true)] {
+            let (mut shard, mut topic) = (shard(), topic("t", &[1]));
+            let held = reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW);
+            let group = held.places[0].local_group().unwrap();
+            shard.hold_replica(group);
+
+            let mut partition = topic.partitions[0].clone();
+            let added = Replica {
+                id: ReplicaId(2),
+                broker: BrokerId(2),
+                directory: Uuid::from_bytes([8; 16]),
+            };
+            let settled = partition.replicas.clone();
+            partition.replicas.push(added);
+            partition.moves = Some(Arc::new(ReassignmentState {
+                founders: settled.clone(),
+                settled,
+                wanted: 2,
+                number: 2,
+                next: ReplicaId(8),
+                is_under_way: true,
+            }));
+            partition.sole_voter = Some(SoleVoter {
+                replica: ReplicaId(granted),
+                term: Term(4),
+            });
+            topic.partitions = [partition].into_iter().collect();
+            reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW);
+            // A replica that may not lead with its log reports no voters.
+            let voters = shard.log_end(group).unwrap().voters;
+            assert_eq!(!voters.is_empty(), may_lead, "{granted}");
         }
     }
 
