@@ -652,7 +652,7 @@ fn rack_is_lost_only_when_both_of_two_replicas_vote() {
     let events = ["healed", "is too slow", "replicas take over", "the rack of"];
     production(4)
         .with_follower_reads()
-        .reach(&[781_001_650], &events);
+        .reach(&[781_020_205], &events);
 }
 
 /// A bit flipped in a journal, and the replica's unsynced segments were salvaged later. The reader
