@@ -11,6 +11,8 @@ use crate::{DataType, Value};
 /// The digits of an aggregate's result that its type cannot hold. No decimal has them. They also stand
 /// for a sum of doubles that overflows.
 pub const OUT_OF_RANGE: i128 = i128::MAX;
+/// What a job or a query has done if it has [lost digits](has_lost_digits).
+pub const DIGITS_LOST: &str = "has rounded a tiny decimal to zero or to a few digits";
 /// How a statement avoids [lost digits](has_lost_digits).
 pub const DIGITS_REMEDY: &str =
     "cast the operands to double precision, or round() the step that gives the tiny number";

@@ -1,6 +1,6 @@
 //! The interface through which the PostgreSQL listener passes on all that is not a plain query.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -37,6 +37,27 @@ pub trait Interpreter: Send + Sync {
     async fn run(&self, sql: &str, call: Call) -> Result<Reply>;
 }
 
+/// Messages for the user that arise while the rows of a result are sent.
+#[doc(hidden)]
+#[derive(Clone, Default)]
+pub struct LateNotices(Arc<Mutex<Vec<String>>>);
+
+impl LateNotices {
+    fn lock(&self) -> MutexGuard<'_, Vec<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds messages.
+    pub fn extend(&self, messages: impl IntoIterator<Item = String>) {
+        self.lock().extend(messages);
+    }
+
+    /// Removes all messages.
+    pub fn take(&self) -> Vec<String> {
+        std::mem::take(&mut self.lock())
+    }
+}
+
 /// The state of the connection on which a statement runs.
 #[doc(hidden)]
 pub struct Call {
@@ -46,6 +67,8 @@ pub struct Call {
     pub may_write: Result<(), Error>,
     /// Takes messages for the user.
     pub notices: UnboundedSender<String>,
+    /// Takes those that follow its rows.
+    pub late_notices: LateNotices,
 }
 
 /// What a statement returns.

@@ -52,7 +52,7 @@ pub use {
     columns::Chunk,
     dialect::scales::without_padding,
     dialect::source_columns::numeric_as_text,
-    interpreter::{Batches, Call, Interpreter, Reply, batches},
+    interpreter::{Batches, Call, Interpreter, LateNotices, Reply, batches},
     modification::Modification,
     views::{PlannedView, View, ViewKind, ViewText},
 };

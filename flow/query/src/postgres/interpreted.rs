@@ -240,6 +240,18 @@ impl Session {
         }
     }
 
+    /// Follows the rows of a result, also if they have ended with an error.
+    pub(super) async fn send_late_notices<C>(&self, client: &mut C) -> PgWireResult<()>
+    where
+        C: Sink<PgWireBackendMessage> + Unpin,
+        PgWireError: From<C::Error>,
+    {
+        for message in self.late_notices.take() {
+            client.feed(notice(&message)).await?;
+        }
+        Ok(())
+    }
+
     /// Runs a statement. The simple protocol has no portal.
     pub(super) async fn interpret<C>(
         &self,
@@ -258,6 +270,7 @@ impl Session {
             zone: zone.name(),
             may_write: self.check_writable(client.transaction_status()),
             notices,
+            late_notices: self.late_notices.clone(),
         };
         let forward = async {
             while let Some(message) = received.next().await {

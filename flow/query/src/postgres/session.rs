@@ -37,7 +37,7 @@ use super::settings::{Settings, check_isolation};
 use crate::engine::ResultTypes;
 use crate::erased::Erased;
 use crate::error::code;
-use crate::{Engine, Error, Interpreter, Result, syntax, text_batch};
+use crate::{Engine, Error, Interpreter, LateNotices, Result, syntax, text_batch};
 
 /// The state of one client connection.
 #[derive(Clone)]
@@ -46,6 +46,7 @@ pub(super) struct Session {
     pub(super) settings: Arc<Settings>,
     /// None if the listener runs only plain queries.
     pub(super) interpreter: Option<Arc<dyn Interpreter>>,
+    pub(super) late_notices: LateNotices,
     retained: Arc<Mutex<Retained>>,
     cursors: Arc<Mutex<Cursors>>,
 }
@@ -105,6 +106,7 @@ impl Session {
                 interpreter.is_some_and(Interpreter::allows_writes),
             )),
             interpreter: interpreter.map(Interpreter::new_session),
+            late_notices: LateNotices::default(),
             retained: Arc::default(),
             cursors: Arc::default(),
         }
@@ -361,7 +363,11 @@ impl SimpleQueryHandler for Session {
                     Request::Interpreted(sql) => self.interpret(client, &sql, None).await?,
                 };
                 match response {
-                    Response::Query(rows) => send_query_response(client, rows, true).await?,
+                    Response::Query(rows) => {
+                        let sent = send_query_response(client, rows, true).await;
+                        self.send_late_notices(client).await?;
+                        sent?;
+                    }
                     Response::Execution(tag) => send_execution_response(client, tag).await?,
                     _ => unreachable!("a statement returns rows or a tag"),
                 }
@@ -435,7 +441,9 @@ impl ExtendedQueryHandler for Session {
                 return send_execution_response(client, Tag::new("SELECT").with_rows(0)).await;
             }
         };
-        if send_partial_query_response(client, &mut rows, rows_max).await? {
+        let is_suspended = send_partial_query_response(client, &mut rows, rows_max).await;
+        self.send_late_notices(client).await?;
+        if is_suspended? {
             *state = PortalExecutionState::Suspended(rows);
         }
         Ok(())

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use super::change::UpgradeStatus;
 use super::{BadRecord, JobStatus};
 use crate::catalog::Outputs;
+use crate::catalog::stored::Caveats;
 use crate::retention::Warnings;
 
 /// What a job's thread shares with its handle.
@@ -51,30 +52,12 @@ impl Control {
             .await;
     }
 
-    /// Waits until the readers of the job's tables can see that it has left out bad records.
-    pub(crate) async fn announce_set_aside(&self) {
-        if !self.outputs.caveats.borrow().has_set_aside {
+    /// Waits until the readers of the job's tables can see that a caveat has this value.
+    pub(crate) async fn announce(&self, caveat: fn(&mut Caveats) -> &mut bool, value: bool) {
+        let mut known = self.outputs.caveats.borrow().clone();
+        if *caveat(&mut known) != value {
             self.outputs
-                .update(|it| it.caveats.has_set_aside = true)
-                .await;
-        }
-    }
-
-    /// Waits until the readers of the job's tables can see whether decimals have lost digits.
-    pub(crate) async fn announce_lost_digits(&self, has_lost_digits: bool) {
-        if self.outputs.caveats.borrow().has_lost_digits != has_lost_digits {
-            self.outputs
-                .update(|it| it.caveats.has_lost_digits = has_lost_digits)
-                .await;
-        }
-    }
-
-    /// Waits until the readers of the job's tables can see whether the rules of release 0.5.0 may
-    /// give other results than its query.
-    pub(crate) async fn announce_computes_otherwise(&self, computes_otherwise: bool) {
-        if self.outputs.caveats.borrow().computes_otherwise != computes_otherwise {
-            self.outputs
-                .update(|it| it.caveats.computes_otherwise = computes_otherwise)
+                .update(|it| *caveat(&mut it.caveats) = value)
                 .await;
         }
     }

@@ -41,7 +41,7 @@ use std::time::Duration;
 
 use flow_connect::tables::catalog_tables;
 use flow_connector_api::table::Context;
-use flow_model::exact::DIGITS_REMEDY;
+use flow_model::exact::{DIGITS_LOST, DIGITS_REMEDY};
 use flow_state::cluster::Cluster;
 use flow_state::names::topic_name;
 use flow_state::{Error, LocalStore, MemoryBudget, Result, clock};
@@ -194,9 +194,7 @@ impl RunningJob {
     pub fn warnings(&self) -> Vec<String> {
         let mut all = [self.warnings.reported(), self.suspected_losses()].concat();
         if self.caveats.borrow().has_lost_digits {
-            all.push(format!(
-                "the job has rounded a tiny decimal to zero or to a few digits; {DIGITS_REMEDY}"
-            ));
+            all.push(format!("the job {DIGITS_LOST}; {DIGITS_REMEDY}"));
         }
         all
     }

@@ -263,7 +263,7 @@ impl<'a> Pipeline<'a> {
         if self.goal.is_none() {
             self.boundaries.learn_from_last_run(control);
             self.runtime
-                .block_on(control.announce_lost_digits(self.has_lost_digits));
+                .block_on(control.announce(|it| &mut it.has_lost_digits, self.has_lost_digits));
             self.announce_total(control);
         }
         self.publish(control, false);
@@ -604,7 +604,7 @@ impl<'a> Pipeline<'a> {
     fn announce_total(&self, control: &Control) {
         if let Some(lacks_total) = self.lacks_total {
             self.runtime
-                .block_on(control.announce_computes_otherwise(lacks_total));
+                .block_on(control.announce(|it| &mut it.computes_otherwise, lacks_total));
         }
     }
 
@@ -637,10 +637,12 @@ impl<'a> Pipeline<'a> {
         if self.goal.is_none() {
             control.set_suspected_losses(self.inputs.suspected_losses());
             if self.inputs.has_set_aside() {
-                self.runtime.block_on(control.announce_set_aside());
+                self.runtime
+                    .block_on(control.announce(|it| &mut it.has_set_aside, true));
             }
             if loses_digits {
-                self.runtime.block_on(control.announce_lost_digits(true));
+                self.runtime
+                    .block_on(control.announce(|it| &mut it.has_lost_digits, true));
             }
         }
         // A job that is never idle reports the outcome of its previous commit here.

@@ -121,7 +121,10 @@ impl Switch<'_> {
             && treatments.all(|it| matches!(it, Treatment::Repaired | Treatment::Filled));
         if lost_digits::is_marked(&draft.store)? {
             lost_digits::mark(last, true);
-            let announced = self.setting.control.announce_lost_digits(true);
+            let announced = self
+                .setting
+                .control
+                .announce(|it| &mut it.has_lost_digits, true);
             self.context.runtime.block_on(announced);
         } else if replaces_all && lost_digits::is_marked(self.store)? {
             lost_digits::mark(last, false);

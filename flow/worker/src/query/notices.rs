@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flow_model::exact::DIGITS_REMEDY;
+use flow_model::exact::{DIGITS_LOST, DIGITS_REMEDY};
 use flow_runtime::catalog::Rights;
 use flow_runtime::catalog::stored::{Activity, Caveats, STARTING, State, TableStates, Writer};
 use flow_runtime::job::Phase;
@@ -350,7 +350,7 @@ impl Chain {
             }
             notices.extend(has_lost_digits.then(|| {
                 format!(
-                    "table `{table}` may differ from its query, because {job} has rounded a tiny decimal to zero or to a few digits; \
+                    "table `{table}` may differ from its query, because {job} {DIGITS_LOST}; \
                     this notice lasts until that job is rebuilt: {DIGITS_REMEDY}"
                 )
             }));

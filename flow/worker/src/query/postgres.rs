@@ -153,7 +153,9 @@ impl flow_query::Interpreter for Connection {
             {
                 Reply::Done => flow_query::Reply::Completed(tag(sql)),
                 Reply::Changed { tag, .. } => flow_query::Reply::Completed(tag),
-                Reply::Result(output) => flow_query::Reply::Rows(output.into_batches()?),
+                Reply::Result(output) => {
+                    flow_query::Reply::Rows(output.into_batches(call.late_notices)?)
+                }
             },
         )
     }

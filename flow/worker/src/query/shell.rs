@@ -238,7 +238,8 @@ impl Shell {
                 .and(result)
             }
             Reply::Result(output) => {
-                cancelable(interrupt, self.print(output.into_batches()?)).await
+                let batches = output.into_batches(flow_query::LateNotices::default())?;
+                cancelable(interrupt, self.print(batches)).await
             }
         }
     }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use flow_model::exact::DIGITS_REMEDY;
+use flow_model::exact::{DIGITS_LOST, DIGITS_REMEDY};
 use flow_model::{DataType, Field, Row, Value};
 use flow_plan::{Keyed, Node, Operator, Plan, Position, Rank};
-use flow_query::{Batches, RecordBatch};
+use flow_query::{Batches, LateNotices, RecordBatch};
 use flow_runtime::job::{Environment, Job};
 use flow_runtime::runner::RunningJob;
 use flow_state::{Error, Result};
@@ -106,25 +106,21 @@ impl StreamingQuery {
     pub(super) fn take_warning(&mut self) -> Option<String> {
         self.has_lost_digits
             .take_if(|it| it.load(Ordering::Relaxed))?;
-        Some(format!(
-            "the query has rounded a tiny decimal to zero or to a few digits; {DIGITS_REMEDY}"
-        ))
+        Some(format!("the query {DIGITS_LOST}; {DIGITS_REMEDY}"))
     }
 
     fn batch(&self, rows: &[Vec<Value>]) -> flow_query::Result<RecordBatch> {
         flow_query::without_padding(flow_query::batch(&self.fields, rows)?, &self.is_padded)
     }
 
-    /// Returns its rows, followed by its error. Batches cannot carry a warning, so that is an error too.
-    pub(super) fn into_batches(self) -> flow_query::Result<Batches> {
+    /// Returns its rows, followed by its error.
+    pub(super) fn into_batches(self, notices: LateNotices) -> flow_query::Result<Batches> {
         let schema = self.batch(&[])?.schema();
-        let batches = stream::try_unfold(self, |mut query| async {
-            let next = query.next().await?;
-            if let Some(warning) = query.take_warning() {
-                return Err(Error::Failed(warning).into());
-            }
-            match next {
-                Some(batch) => Ok(Some((batch, query))),
+        let batches = stream::try_unfold((self, notices), |(mut query, notices)| async {
+            let next = query.next().await;
+            notices.extend(query.take_warning());
+            match next? {
+                Some(batch) => Ok(Some((batch, (query, notices)))),
                 None => Ok(query.stop().await.map(|()| None)?),
             }
         });

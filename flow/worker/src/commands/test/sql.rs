@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use flow_connect::tables::BuiltIn;
-use flow_model::exact::DIGITS_REMEDY;
+use flow_model::exact::{DIGITS_LOST, DIGITS_REMEDY};
 use flow_model::{Changelog, Need, Row, SOURCE_TYPE, Zone};
 use flow_plan::{Operator, Plan, Table};
 use flow_runtime::catalog::fixtures;
@@ -294,9 +294,7 @@ pub(super) fn test(options: &TestOptions, mut script: Script) -> Result<()> {
         eprintln!("warning: rows dropped as late: {late}");
     }
     if simulation.engine.has_lost_digits() {
-        eprintln!(
-            "warning: the job has rounded a tiny decimal to zero or to a few digits; {DIGITS_REMEDY}"
-        );
+        eprintln!("warning: the job {DIGITS_LOST}; {DIGITS_REMEDY}");
     }
 
     let sinks = BTreeMap::from_iter(job.plan.sinks.iter().map(|it| (&it.table.name, &it.table)));

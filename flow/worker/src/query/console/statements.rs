@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use flow_model::Zone;
-use flow_query::{Batches, Engine, RecordBatch};
+use flow_query::{Engine, LateNotices, RecordBatch};
 use flow_runtime::catalog::{LiveCatalog, Rights};
 use futures::TryStreamExt;
 use serde_json::json;
@@ -15,7 +15,7 @@ use super::{Console, located, problem};
 use crate::query::catalog::Restricted;
 use crate::query::changes::needs::Needs;
 use crate::query::changes::{Changes, Failure, Origin};
-use crate::query::interpreter::{Entrance, Interpreter, Reply, Statements};
+use crate::query::interpreter::{Entrance, Interpreter, Output, Reply, Statements};
 
 const STATEMENTS_MAX: usize = 50;
 /// Of all results of a request. They pass through a topic, and end in a browser.
@@ -119,7 +119,7 @@ impl Run<'_> {
     async fn statement(&mut self, statements: &Statements, index: usize) -> Result<(), Stop> {
         match self.interpreter.run(statements, index, self.caller).await? {
             Reply::Done => {}
-            Reply::Result(output) => self.send(output.into_batches()?).await?,
+            Reply::Result(output) => self.send(output).await?,
             Reply::Changed { tag, created } => {
                 self.caller.send(json!({"completed": tag})).await;
                 if let Some(topic) = created.filter(|_| index + 1 < statements.len()) {
@@ -144,7 +144,9 @@ impl Run<'_> {
         }
     }
 
-    async fn send(&mut self, mut batches: Batches) -> Result<(), Stop> {
+    async fn send(&mut self, output: Output) -> Result<(), Stop> {
+        let notices = LateNotices::default();
+        let mut batches = output.into_batches(notices.clone())?;
         let columns = batches
             .schema()
             .fields()
@@ -152,10 +154,16 @@ impl Run<'_> {
             .map(|it| (it.name().clone(), it.data_type().is_numeric()))
             .collect();
         self.caller.send(Event::Columns(columns)).await;
-        while let Some(batch) = batches.try_next().await.map_err(flow_query::Error::from)? {
-            self.push(&batch).await?;
+        loop {
+            let next = batches.try_next().await;
+            for text in notices.take() {
+                self.caller.warn(text).await;
+            }
+            match next.map_err(flow_query::Error::from)? {
+                Some(batch) => self.push(&batch).await?,
+                None => return Ok(()),
+            }
         }
-        Ok(())
     }
 
     async fn push(&mut self, batch: &RecordBatch) -> Result<(), Stop> {

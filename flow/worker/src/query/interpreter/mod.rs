@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use flow_model::{Value, Zone};
 use flow_plan::{Plan, Position};
-use flow_query::{Batches, Engine, Error, RecordBatch};
+use flow_query::{Batches, Engine, Error, LateNotices, RecordBatch};
 use flow_runtime::catalog::Rights;
 use flow_sql::{Command, Outcome, Session};
 use flow_state::names::jobs_topic;
@@ -71,11 +71,11 @@ impl Output {
         ))
     }
 
-    pub(super) fn into_batches(self) -> Result<Batches, Error> {
+    pub(super) fn into_batches(self, notices: LateNotices) -> Result<Batches, Error> {
         match self {
             Self::Rows(batches) => Ok(batches),
-            Self::Definition(text) => Self::of(streaming::definition(&text)?).into_batches(),
-            Self::Stream(query) => query.into_batches(),
+            Self::Definition(text) => Self::of(streaming::definition(&text)?).into_batches(notices),
+            Self::Stream(query) => query.into_batches(notices),
         }
     }
 }

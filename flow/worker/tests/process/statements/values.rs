@@ -149,13 +149,17 @@ fn a_savepoint_passes_on_the_notice_of_lost_digits() {
             "SELECT {value} AS v FROM t /*+ OPTIONS('scan.startup.mode' = 'earliest-offset') */ LIMIT 1"
         )
     };
-    cluster.psql(&stream("n * n")).fails_with(notice);
     for (value, is_told) in [("n * n", true), ("n::double precision * n", false)] {
-        let mut shell = cluster.shell(&stream(value));
-        assert_eq!(
-            (shell.exit_code(), shell.stderr().contains(notice)),
-            (Some(0), is_told)
-        );
+        let query = stream(value);
+        for mut client in [cluster.shell(&query), cluster.psql(&query)] {
+            assert_eq!(
+                (client.exit_code(), client.stderr().contains(notice)),
+                (Some(0), is_told)
+            );
+        }
+        let events = cluster.console(&query);
+        assert_eq!(events.contains(notice), is_told, "{events}");
+        assert!(events.contains("\"rows\"") && !events.contains("\"error\""));
     }
     let deploy = |value: &str, flags: &str| {
         let script = format!("CREATE TABLE sums AS SELECT count(*) AS c, sum({value}) AS v FROM t");
