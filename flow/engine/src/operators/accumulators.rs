@@ -214,14 +214,14 @@ impl Accumulators {
     }
 
     /// Adds the rows that `other` has accumulated.
-    pub(super) fn merge(&self, state: &mut [Value], other: &[Value]) {
+    pub(super) fn merge(&self, state: &mut [Value], other: &[Value], checks_sums: bool) -> Result {
         add(&mut state[0], other[0].as_int());
         for call in self.calls.iter().filter(|call| !other[call.slot].is_null()) {
             let (slots, other) = (&mut state[call.slot..], &other[call.slot..]);
             match call.aggregate.reducer {
                 Reducer::Count => add(&mut slots[0], other[0].as_int()),
                 Reducer::Sum | Reducer::Avg => {
-                    slots[1] = match (&slots[1], &other[1]) {
+                    let sum = match (&slots[1], &other[1]) {
                         (_, sum) if slots[0].is_null() => sum.clone(),
                         (Value::Int(a), Value::Int(b)) => a.wrapping_add(*b).into(),
                         (Value::Double(a), Value::Double(b)) => call.narrowed(a + b),
@@ -231,6 +231,10 @@ impl Accumulators {
                         // A decimal has overflowed.
                         _ => Value::Null,
                     };
+                    if checks_sums && has_overflowed(&slots[1], &other[1], &sum) {
+                        return Err(SUM_OUT_OF_RANGE.to_owned());
+                    }
+                    slots[1] = sum;
                     add(&mut slots[0], other[0].as_int());
                 }
                 reducer @ (Reducer::Min | Reducer::Max) => {
@@ -241,6 +245,7 @@ impl Accumulators {
                 _ => unreachable!("the plan merges no other function"),
             }
         }
+        Ok(())
     }
 
     /// Appends the results or their tickets to `values`, which starts with the state.
@@ -704,7 +709,7 @@ impl Call {
                         decimal::divide((sum, *scale), (divisor.into(), 0), (38, data_type.scale()))
                             .into()
                     }
-                    // Merged decimals have overflowed.
+                    // An earlier release has stored an overflow.
                     _ if scope.checks_sums => return Err(SUM_OUT_OF_RANGE.to_owned()),
                     _ => Value::Null,
                 }

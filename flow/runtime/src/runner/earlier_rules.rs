@@ -134,7 +134,8 @@ fn origin_at(input: &[Origin], column: usize) -> Origin {
 }
 
 fn can_hold_nan(data_type: &DataType) -> bool {
-    data_type.is_approximate() || matches!(data_type, DataType::Array(_) | DataType::Row(_))
+    use DataType as T;
+    data_type.is_approximate() || matches!(data_type, T::Array(_) | T::Map(..) | T::Row(_))
 }
 
 /// Whether it is the engine's own comparison, for which NaN is neither equal to itself nor the
@@ -170,7 +171,11 @@ impl Hazards {
                 true => hazards.visit(&job.plan, node, &origins),
                 false => Vec::new(),
             };
-            own.resize(node.columns.len(), Origin::default());
+            let unknown = Origin {
+                may_be_nan: true,
+                ..Origin::default()
+            };
+            own.resize(node.columns.len(), unknown);
             for (origin, column) in own.iter_mut().zip(&node.columns) {
                 if !matches!(column.data_type, DataType::String | DataType::Array(_)) {
                     origin.texts.clear();
@@ -192,11 +197,10 @@ impl Hazards {
             Operator::Source(source, _) => {
                 let table = &plan.sources[*source].table;
                 let topic = table.options.get("topic").unwrap_or_default().trim();
-                let is_plain_json = table.options.get("value.format") == Some("json-strict");
                 input.extend(table.columns.iter().map(|column| Origin {
                     texts: vec![(topic.to_owned(), column.name.clone())],
                     is_small_integer: false,
-                    may_be_nan: !is_plain_json,
+                    may_be_nan: true,
                 }));
             }
             Operator::Project(exprs) => {
@@ -429,8 +433,8 @@ mod tests {
     use super::*;
     use crate::script::Script;
 
-    const TABLE: &str = "(id INT PRIMARY KEY NOT ENFORCED, n INT, x DOUBLE, s STRING) WITH (
-        'connector' = 'kafka', 'topic' = 't', 'format' = 'debezium-json',
+    const TABLE: &str = "(id INT PRIMARY KEY NOT ENFORCED, n INT, x DOUBLE, s STRING,
+        m MAP<STRING, DOUBLE>) WITH ('connector' = 'kafka', 'topic' = 't', 'format' = 'debezium-json',
         'scan.startup.mode' = 'earliest-offset')";
 
     fn hazards(text: String, rules: &str) -> Hazards {
@@ -484,6 +488,7 @@ mod tests {
             SELECT s, ceil(avg(CAST(n AS ?))) AS a FROM t GROUP BY s | DECIMAL(9, 2) | BIGINT
             SELECT id FROM t WHERE x IN (1, ?) | x + 1 | 2
             SELECT id, rank() OVER (ORDER BY ?) AS a FROM t | x + 1 | n / 2.0
+            SELECT id, rank() OVER (ORDER BY ?) AS a FROM t | m['a'] | n
             SELECT id, ?() OVER (ORDER BY x) AS a FROM t | dense_rank | row_number
             SELECT id, count(*) OVER (ORDER BY ?) AS a FROM t | x | n
             SELECT id FROM t WHERE (x, n) ? (SELECT x, n FROM t) | NOT IN | IN

@@ -441,10 +441,20 @@ fn readers_are_told_of_a_wrong_view_of_0_5_0_until_it_is_created_again() {
     run(&means, "job");
     assert!(!ask("SELECT * FROM means").1);
 
+    // A total with a division is missing until a row reaches it.
+    let halves =
+        format!("CREATE TABLE halves AS SELECT count(*) / 2 AS n FROM {SALES} WHERE v = -7");
+    run(&halves, "job --reset");
+    assert_eq!(ask("SELECT * FROM halves"), ("n\n".to_owned(), true));
+    let sale = json!({"k": "a", "v": -7}).to_string();
+    broker.send(batches("sales", 0, [record(&sale)]));
+    run(&halves, "job");
+    assert_eq!(ask("SELECT * FROM halves"), ("n\n0\n".to_owned(), false));
+
     // The job keeps its rules through an edit and a reset.
     let totals = format!(
         "CREATE TABLE totals AS SELECT sum(lowest) AS total
-        FROM (SELECT k, min(CAST(v AS DOUBLE)) AS lowest FROM {SALES} GROUP BY k) AS prices"
+        FROM (SELECT k, min(CAST(v AS DOUBLE)) AS lowest FROM {SALES} WHERE v > 0 GROUP BY k) AS prices"
     );
     run(&totals, "job --reset");
     for price in [1_000_000_000_000_000_000_i64, 1] {

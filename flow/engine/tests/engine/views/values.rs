@@ -345,6 +345,34 @@ fn a_sum_that_overflows_stops_a_job_of_an_earlier_release_unless_it_has_flinks_r
 }
 
 #[test]
+fn a_sum_that_overflows_between_the_parts_of_a_window_works_once_its_terms_are_divided() {
+    const COLUMNS: &str = "x DOUBLE, ts TIMESTAMP(3), WATERMARK FOR ts AS ts - INTERVAL '1' MINUTE";
+    let event = |ms| {
+        let time = row(0, 0, ms).values[2].clone();
+        Row::insert(vec![Value::Int(1), Value::Double(1e308), time])
+    };
+    for window in [
+        "HOP(TABLE events, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '4' SECOND)",
+        "CUMULATE(TABLE events, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '4' SECOND)",
+    ] {
+        let start = |term: &str| {
+            let query = format!(
+                "SELECT sum({term}) AS s FROM TABLE({window}) GROUP BY window_start, window_end"
+            );
+            let mut job = Job::of_plan(earlier_plan(COLUMNS, &query));
+            job.push("events", &[event(0), event(3000)]);
+            job
+        };
+        let mut job = start("x");
+        job.engine.finish_source(0);
+        let error = job.engine.finish_epoch(0).expect_err(window).to_string();
+        assert!(error.contains("divide its terms by a constant"), "{error}");
+        let sums = start("x / 1e308").finish();
+        assert!(sums.iter().any(|it| it.contains("[2.0]")), "{sums:?}");
+    }
+}
+
+#[test]
 fn a_job_of_an_earlier_release_lacks_a_total_until_a_row_passes_its_filter() {
     for (query, is_late) in [
         ("SELECT count(*) / 2 AS n FROM events WHERE a > 0", true),
