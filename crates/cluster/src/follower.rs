@@ -300,6 +300,15 @@ mod tests {
 
     use super::*;
 
+    impl Follower {
+        /// A follower that has read these records, for the tests of other modules.
+        pub(crate) fn after(node: BrokerId, incarnation: Uuid, records: &[MetadataRecord]) -> Self {
+            let mut follower = Self::new(node, incarnation);
+            follower.apply(records, &mut Vec::new()).unwrap();
+            follower
+        }
+    }
+
     #[test]
     fn topic_deleted_right_after_registration_is_listed_as_removed() {
         let (node, incarnation) = (BrokerId(1), Uuid::from_random([1; 16]));

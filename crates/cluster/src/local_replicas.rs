@@ -422,14 +422,17 @@ mod tests {
     use thalweg_log::journal::JournalOptions;
     use thalweg_log::limits::MANIFEST_BYTES_MIN;
     use thalweg_metadata::MetadataRecord;
-    use thalweg_metadata::image::ReassignmentState;
-    use thalweg_metadata::record::TopicCreated;
+    use thalweg_metadata::image::{ReassignmentState, UncleanLeader};
+    use thalweg_metadata::record::{BrokerRegistered, PartitionPlaced, TopicCreated};
     use thalweg_model::{LeaderEpoch, Tick, Timestamp};
     use thalweg_replica::{Effect, ShardConfig};
 
     use super::*;
+    use crate::Follower;
+    use crate::rollback::{Guard, HoldCause, StoredHistory};
 
     const DIRECTORY: Uuid = Uuid::from_bytes([9; 16]);
+    const INCARNATION: Uuid = Uuid::from_bytes([7; 16]);
     const LOCAL_NODE: (BrokerId, &[Uuid]) = (BrokerId(1), &[DIRECTORY]);
     const NOW: Now = Now {
         tick: Tick(0),
@@ -562,6 +565,106 @@ mod tests {
             let new = new.places[0].local_group().unwrap();
             assert_eq!(shard.is_held(new), is_starting);
             assert!(shard.held_successors().is_empty());
+        }
+    }
+
+    /// The metadata of a registered node, with the only replica of `topic` on `broker` under a new id.
+    fn follower_with_new_replica(topic: &TopicImage, broker: BrokerId) -> Follower {
+        let registered = BrokerRegistered {
+            id: LOCAL_NODE.0,
+            incarnation: INCARNATION,
+            endpoints: Vec::new(),
+            rack: None,
+            directories: vec![DIRECTORY],
+        };
+        let created = TopicCreated {
+            name: topic.name.clone(),
+            id: topic.id,
+        };
+        let placed = PartitionPlaced {
+            topic: topic.id,
+            partition: PartitionIndex(0),
+            replicas: vec![Replica {
+                id: ReplicaId(2),
+                broker,
+                directory: DIRECTORY,
+            }],
+        };
+        let records = [
+            MetadataRecord::BrokerRegistered(registered),
+            MetadataRecord::TopicCreated(created),
+            MetadataRecord::PartitionPlaced(placed),
+        ];
+        Follower::after(LOCAL_NODE.0, INCARNATION, &records)
+    }
+
+    /// No replica is held between the removal of a replica and the creation of its successor.
+    #[test]
+    fn the_guard_remembers_a_restore_while_a_successor_is_due() {
+        let (mut shard, topic) = (shard(), topic("t", &[1]));
+        reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW);
+        let copy = StoredHistory {
+            bytes: Vec::new(),
+            is_copy: true,
+            has_stayed_mounted: false,
+        };
+        let ids = (LOCAL_NODE.0, DIRECTORY, INCARNATION);
+        let mut guard = Guard::start(&mut shard, ids, Some(&copy), NOW.tick);
+
+        let follower = follower_with_new_replica(&topic, LOCAL_NODE.0);
+        let replaced = follower.image().topic_by_id(topic.id).unwrap();
+        let old = reconcile_topic(&mut shard, LOCAL_NODE, replaced, &settings(), NOW).obsolete;
+        shard.expect_new_replicas();
+        shard.remove(old[0]);
+        assert!(shard.restrained().is_empty());
+        guard.act(&mut shard, Some(&follower), NOW);
+        assert_eq!(guard.cause(), HoldCause::Copied);
+
+        // The successor is no longer due if the partition has left the node meanwhile.
+        let moved = follower_with_new_replica(&topic, BrokerId(2));
+        guard.act(&mut shard, Some(&moved), NOW);
+        assert_eq!(guard.cause(), HoldCause::Crashed);
+    }
+
+    #[test]
+    fn a_successor_that_has_won_an_unclean_election_leads_only_after_its_release() {
+        let election = UncleanLeader {
+            replica: ReplicaId(2),
+            term: Term(100),
+            first_new: ReplicaId(3),
+            is_pending: true,
+        };
+        // Otherwise the election is from after the start, and a hold does not delay it.
+        for is_successor in [true, false] {
+            let (mut shard, mut topic) = (shard(), topic("t", &[1]));
+            reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW);
+            shard.hold_replicas();
+            if !is_successor {
+                shard.expect_new_replicas();
+            }
+            let mut partition = topic.partitions[0].clone();
+            partition.replicas[0].id = election.replica;
+            partition.unclean = Some(election);
+            topic.partitions = [partition].into_iter().collect();
+            let old = reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW).obsolete;
+            shard.expect_new_replicas();
+            shard.remove(old[0]);
+            let new = reconcile_topic(&mut shard, LOCAL_NODE, &topic, &settings(), NOW);
+            let new = new.places[0].local_group().unwrap();
+            shard.hold_replica(new);
+
+            let mut now = NOW;
+            let mut begins_term = |shard: &mut Shard<SimDisk>| {
+                for _ in 0..10 {
+                    now.tick = now.tick.after_ms(100);
+                    shard.tick(now);
+                    write_journal(shard);
+                }
+                shard.log_end(new).unwrap().term >= election.term
+            };
+            assert_eq!(begins_term(&mut shard), !is_successor);
+            shard.release(new, Term(0), Default::default(), NOW);
+            assert!(begins_term(&mut shard));
         }
     }
 
