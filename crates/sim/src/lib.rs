@@ -76,7 +76,10 @@ pub use random::Random;
 pub use replacement::replace_idle_follower;
 pub use replacement::replace_replicas;
 #[doc(hidden)]
-pub use reverts::{give_up_after_blackout, give_up_partner, restore_sole_controller};
+pub use reverts::{
+    elect_learner_of_restored_voter, give_up_after_blackout, give_up_partner,
+    restore_sole_controller,
+};
 pub use reverts::{
     restore_after_blackout, restore_elected_replica, restore_sole_voter,
     restore_to_before_registration, return_from_blackout,

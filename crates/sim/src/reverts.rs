@@ -1,8 +1,12 @@
 //! Scripted scenarios in which a node's disk is restored from an old copy at moments that random
 //! faults rarely hit (ADR 0047). The seed decides sizes and delays, and there are no other faults.
 
+use std::collections::BTreeSet;
+
+use thalweg_cluster::node_recovery::{Remedy, offline_remedies};
 use thalweg_metadata::record::Role;
 use thalweg_model::{BrokerId, Tick};
+use thalweg_replica::LogEnd;
 
 use crate::clients::{Operator, Producer, ProducerKind};
 use crate::network::Network;
@@ -47,6 +51,53 @@ pub fn restore_sole_voter(seed: u64, is_copy: bool) -> Outcome {
         world.revert(is_copy);
         world.phase(&[THIRD], &[RESTORED])?;
         world.phase(&[], &[THIRD])
+    })
+}
+
+/// A sole voter is restored to before its takeover, just after its partner has caught up as a
+/// learner. Neither can lead, so the operator holds the unclean election that the controller advises.
+#[must_use]
+pub fn elect_learner_of_restored_voter(seed: u64, is_copy: bool) -> Outcome {
+    let roles = vec![Role::Controller, Role::Broker, Role::Broker];
+    run_scenario(seed, QUORUM_WAIT_MS, roles, 2, |world| {
+        let partition = world.catalog.user_partitions()[0];
+        world.node(RESTORED).back_up();
+        world.phase(&[THIRD], &[])?;
+        world.phase(&[], &[])?;
+
+        let written = world.node(RESTORED).replica_end(partition);
+        let written = written.unwrap_or_default().last;
+        let has_caught_up = |end: LogEnd| end.is_learner && end.last >= written;
+        let deadline = world.schedule.now().0 + PHASE_US;
+        world.schedule.after(0, Event::Start(THIRD));
+        while !(world.node(THIRD).replica_end(partition)).is_some_and(has_caught_up) {
+            if world.schedule.now().0 > deadline {
+                let rule = "a demoted replica catches up as a learner";
+                return Err(Violation::new(rule, format!("{THIRD} lacks {written:?}")));
+            }
+            world.step()?;
+        }
+
+        // `World::revert` would end the checks of a sole voter's partition.
+        world.node(RESTORED).expect_rollback();
+        world.stop(RESTORED, Crash::PowerLoss);
+        world.node(RESTORED).restore_as(is_copy);
+        world.restores += 1;
+        let stopped = world.schedule.now();
+        world.phase_without_leader(&[RESTORED])?;
+        world.phase_without_leader(&[])?;
+
+        let leaderless = [(partition, world.schedule.now().since(stopped))];
+        let live = world.view_of(FIRST).live;
+        let remedies = offline_remedies(&world.catalog.image, leaderless, &live, &BTreeSet::new());
+        if !remedies.keys().eq([&Remedy::Elect]) {
+            let rule = "the controller advises an unclean election";
+            return Err(Violation::new(rule, format!("{remedies:?}")));
+        }
+        world.swarm.unclean = true;
+        world.phase(&[], &[])?;
+        world.swarm.unclean = false;
+        world.phase(&[], &[])
     })
 }
 

@@ -2,8 +2,8 @@
 //! 0047 allows a loss.
 
 use thalweg_sim::{
-    Outcome, give_up_after_blackout, give_up_partner, restore_after_blackout,
-    restore_elected_replica, restore_sole_controller, restore_sole_voter,
+    Outcome, elect_learner_of_restored_voter, give_up_after_blackout, give_up_partner,
+    restore_after_blackout, restore_elected_replica, restore_sole_controller, restore_sole_voter,
     restore_to_before_registration, return_from_blackout,
 };
 
@@ -20,6 +20,19 @@ fn assert_keeps_all(outcome: &Outcome) {
 fn restored_sole_voter_does_not_lead_with_its_stale_log() {
     for is_copy in [false, true] {
         assert_keeps_all(&restore_sole_voter(1, is_copy));
+    }
+}
+
+/// Random runs end the checks of such a partition, in `give_up_if_sole_voter_is_restored`.
+#[test]
+fn advised_election_keeps_the_records_of_a_restored_sole_voters_learner() {
+    for is_copy in [false, true] {
+        let outcome = elect_learner_of_restored_voter(1, is_copy);
+        assert_keeps_all(&outcome);
+        assert_eq!(outcome.unclean_elections, 1);
+        // The checks resume at this note, so the final reads compare every acknowledged batch.
+        let resumed = "continues without 0 acknowledged batches";
+        assert!(outcome.trace.text().contains(resumed));
     }
 }
 
