@@ -97,6 +97,46 @@ fn strict_json_gives_one_row_with_the_records_own_values_or_an_error() {
 }
 
 #[test]
+fn strict_json_keeps_the_digits_and_the_other_members_of_an_unusual_record() {
+    use DataType::{BigInt, Double, String as Text};
+    const HUGE: &str = "100000000000000000001";
+    let text = |it: &str| Some(Value::string(it));
+    let cases = [
+        (Text, r#""cut \ud83d""#, text("cut ?"), "String"),
+        (Text, "1.10", text("1.10"), "Number"),
+        (Text, HUGE, text(HUGE), "String"),
+        (
+            Text,
+            "{ \"a\": [1.10, -0] }",
+            text("{\"a\":[1.10,-0]}"),
+            "Object",
+        ),
+        (Double, HUGE, None, "String"),
+        (Double, "100000000000000000000", Some(1e20.into()), "Number"),
+        (Double, "1e999", Some(f64::INFINITY.into()), "Number"),
+        (BigInt, "-0", Some(Value::Int(0)), "Number(0)"),
+        (BigInt, HUGE, None, "String"),
+    ];
+    // The number in `code` needs a conversion, and the string does not.
+    for ((data_type, json, expected, kind), code) in
+        cases.iter().flat_map(|it| [(it, "7"), (it, "\"7\"")])
+    {
+        let fields = vec![Field::new("code", Text), Field::new("v", data_type.clone())];
+        let format = Format::new("json-strict", "", &Options::default(), fields).unwrap();
+        let record = format!(r#"{{"code":{code},"unused":["\ud83d",1e999],"v":{json}}}"#);
+        let (decoder, mut rows) = (format.decoder(vec![Need::All; 2]), Vec::new());
+        let result = decoder.decode(Some(record.as_bytes()), &mut rows);
+        assert_eq!(
+            result.ok().map(|()| rows[0].values.clone()),
+            expected.clone().map(|it| vec![Value::string("7"), it]),
+            "{record}"
+        );
+        let outline = flow_format::json::outline(record.as_bytes());
+        assert!(format!("{:?}", outline["v"]).starts_with(kind), "{record}");
+    }
+}
+
+#[test]
 fn malformed_json_after_a_schema_id_is_an_error() {
     let fields = vec![Field::new("n", DataType::BigInt)];
     let format = Format::new("json-confluent", "", &Options::default(), fields).unwrap();

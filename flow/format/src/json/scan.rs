@@ -336,6 +336,13 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    /// Validates one value, and returns its text.
+    pub(super) fn value_text(&mut self) -> Option<&'a str> {
+        self.peek()?;
+        let start = self.at;
+        self.skip(0).map(|()| &self.text[start..self.at])
+    }
+
     /// Validates one value and moves past it.
     pub(super) fn skip(&mut self, depth: usize) -> Option<()> {
         match self.peek()? {

@@ -3,14 +3,21 @@
 //! Flink's `json` converts values to the column's type, so that 2.5 becomes 2. These never change a value: one that its column cannot
 //! hold is an error. Each record is one row. One that is not a JSON object is all NULL, or an error if it has a schema id.
 
+use std::borrow::Cow;
+use std::collections::HashMap;
+
 use flow_model::{DataType, Field, Need, Row, Value};
 use serde_json::Value as Json;
 
+use super::compact::{Numbers, compact};
+use super::scan::Scanner;
 use super::{Reader, Settings};
-use crate::{Decode, RecordError};
+use crate::{Decode, RecordError, text_of};
 
 /// Up to here, a double holds every integer.
 const EXACT_INTEGER_MAX: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
+/// An outline has no deeper values, so that it needs little stack.
+const OUTLINE_DEPTH_MAX: usize = 64;
 
 /// The settings of `json-strict` or `json-confluent`.
 #[derive(Debug, Clone)]
@@ -67,12 +74,55 @@ fn is_json(data_type: &DataType) -> bool {
 
 /// The JSON of a record; null if it has none.
 pub fn parse_record(record: &[u8]) -> Json {
-    parse(record).unwrap_or_default()
+    let text = record.strip_prefix("\u{feff}".as_bytes()).unwrap_or(record);
+    serde_json::from_slice(text).unwrap_or_default()
 }
 
-fn parse(record: &[u8]) -> Option<Json> {
-    let text = record.strip_prefix("\u{feff}".as_bytes()).unwrap_or(record);
-    serde_json::from_slice(text).ok()
+/// Returns JSON with the types that `json-strict` finds in a record; null if it finds none. An
+/// integer that no column of numbers holds, such as 100000000000000000001, is a string.
+#[doc(hidden)]
+pub fn outline(record: &[u8]) -> Json {
+    let mut scanner = Scanner::strict(text_of(record).unwrap_or_default());
+    let json = outline_at(&mut scanner, 0).filter(|_| scanner.peek().is_none());
+    json.unwrap_or_default()
+}
+
+fn outline_at(scanner: &mut Scanner<'_>, depth: usize) -> Option<Json> {
+    Some(match scanner.peek()? {
+        _ if depth == OUTLINE_DEPTH_MAX => scanner.value_text()?.into(),
+        b'"' => scanner.string()?.into(),
+        b'[' => {
+            let mut items = Vec::new();
+            scanner.members(b']', |it| {
+                outline_at(it, depth + 1).map(|item| items.push(item))
+            })?;
+            items.into()
+        }
+        b'{' => {
+            let mut members = serde_json::Map::new();
+            scanner.members(b'}', |it| {
+                members.insert(it.name()?.into(), outline_at(it, depth + 1)?);
+                Some(())
+            })?;
+            members.into()
+        }
+        _ => match scanner.bare()? {
+            "null" => Json::Null,
+            text @ ("true" | "false") => (text == "true").into(),
+            text => match (text.parse::<i64>(), double_of(text)) {
+                (Ok(integer), _) => integer.into(),
+                (_, Some(double)) => double.clamp(f64::MIN, f64::MAX).into(),
+                (_, None) => text.into(),
+            },
+        },
+    })
+}
+
+/// As [`as_double`], for the text of a JSON value.
+fn double_of(json: &str) -> Option<f64> {
+    let number: f64 = json.parse().ok()?;
+    let is_exact = json.contains(['.', 'e', 'E']) || number.abs() < EXACT_INTEGER_MAX;
+    (is_exact || number.to_string() == json).then_some(number)
 }
 
 /// Converts a number to a double. Returns `None` for an integer whose digits that would change.
@@ -96,51 +146,73 @@ impl Decode for StrictReader {
         }
 
         rows.truncate(before);
-        let json = parse(text);
-        if self.has_schema_id && !matches!(json, Some(Json::Object(_) | Json::Null)) {
+        let json = text_of(text).ok().and_then(only_value);
+        if self.has_schema_id && !json.is_some_and(|it| it.starts_with('{') || it == "null") {
             return Err(RecordError::new("the record is not a JSON object"));
         }
-        let json = json.unwrap_or_default();
-        rows.push(Row::insert(members(&json, &self.fields, &self.need)?));
+        let object = json.filter(|it| it.starts_with('{')).unwrap_or("{}");
+        rows.push(Row::insert(members(object, &self.fields, &self.need)?));
         Ok(())
     }
 }
 
-fn members(object: &Json, fields: &[Field], need: &Need) -> Result<Vec<Value>, RecordError> {
+/// Returns the text without the white space around it, if it is one JSON value.
+fn only_value(text: &str) -> Option<&str> {
+    let mut scanner = Scanner::strict(text);
+    scanner.value_text().filter(|_| scanner.peek().is_none())
+}
+
+/// Returns the names and the texts of the members of a valid object, or the elements of an array.
+fn parts(json: &str) -> Vec<(Cow<'_, str>, &str)> {
+    let (mut parts, is_object) = (Vec::new(), json.starts_with('{'));
+    Scanner::strict(json).members(if is_object { b'}' } else { b']' }, |scanner| {
+        let name = match is_object {
+            true => scanner.name()?,
+            false => Cow::default(),
+        };
+        scanner.value_text().map(|it| parts.push((name, it)))
+    });
+    parts
+}
+
+fn members(object: &str, fields: &[Field], need: &Need) -> Result<Vec<Value>, RecordError> {
+    let members = HashMap::<_, _>::from_iter(parts(object));
     let member = |(index, field): (usize, &Field)| {
-        convert(&object[&field.name], &field.data_type, need.field(index))
+        let json = members.get(field.name.as_str()).unwrap_or(&"null");
+        convert(json, &field.data_type, need.field(index))
             .map_err(|error| error.within(&field.name))
     };
     fields.iter().enumerate().map(member).collect()
 }
 
-/// STRING holds every value, as JSON text.
-fn convert(json: &Json, data_type: &DataType, need: &Need) -> Result<Value, RecordError> {
+/// Converts the text of a valid value. STRING holds every value, as JSON text with the numbers as
+/// they are written.
+fn convert(json: &str, data_type: &DataType, need: &Need) -> Result<Value, RecordError> {
     let whole = |number: f64| {
         (number.fract() == 0.0 && number.abs() < EXACT_INTEGER_MAX).then_some(number as i64)
     };
-    let value = match (data_type, json) {
-        _ if json.is_null() || !need.any() => Some(Value::Null),
-        (DataType::String, Json::String(text)) => Some(Value::string(text)),
-        (DataType::String, _) => Some(Value::string(json.to_string())),
-        (DataType::Boolean, _) => json.as_bool().map(Value::Bool),
-        (DataType::BigInt, _) => (json.as_i64().or_else(|| whole(json.as_f64()?))).map(Value::Int),
-        (DataType::Double, _) => as_double(json).map(Value::Double),
-        (DataType::Array(element), Json::Array(items)) => {
-            let items = items.iter().map(|it| convert(it, element, &Need::All));
+    let mut scanner = Scanner::strict(json);
+    let value = match (data_type, scanner.peek()) {
+        _ if json == "null" || !need.any() => Some(Value::Null),
+        (DataType::String, Some(b'"')) => scanner.string().map(Value::string),
+        (DataType::String, _) => compact(&mut scanner, Numbers::AsWritten).map(Value::string),
+        (DataType::Boolean, _) => json.parse().ok().map(Value::Bool),
+        (DataType::BigInt, _) => {
+            (json.parse().ok().or_else(|| whole(json.parse().ok()?))).map(Value::Int)
+        }
+        (DataType::Double, _) => double_of(json).map(Value::Double),
+        (DataType::Array(element), Some(b'[')) => {
+            let items = parts(json).into_iter();
+            let items = items.map(|(_, it)| convert(it, element, &Need::All));
             Some(items.collect::<Result<_, _>>()?)
         }
-        (DataType::Map(_, value_type), Json::Object(entries)) => {
+        (DataType::Map(_, value_type), Some(b'{')) => {
             let entry =
                 |(key, json)| Ok((Value::string(key), convert(json, value_type, &Need::All)?));
-            Some(Value::map(
-                entries
-                    .iter()
-                    .map(entry)
-                    .collect::<Result<_, RecordError>>()?,
-            ))
+            let entries = parts(json).into_iter().map(entry);
+            Some(Value::map(entries.collect::<Result<_, RecordError>>()?))
         }
-        (DataType::Row(fields), Json::Object(_)) => {
+        (DataType::Row(fields), Some(b'{')) => {
             Some(Value::List(members(json, fields, need)?.into()))
         }
         _ => None,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use flow_format::json::parse_record;
+use flow_format::json::outline;
 use flow_format::{Fault, HeaderIds};
 use flow_kafka::table::CHANGES_HEADER;
 use flow_model::Field;
@@ -208,7 +208,7 @@ impl Sample {
                 }
                 if let Some(value) = record.value {
                     self.values.learn(header(false), value);
-                    let json = parse_record(value);
+                    let json = outline(value);
                     self.shape.learn(&json);
                     self.newest.learn(&record, &json);
                 }
