@@ -103,12 +103,29 @@ fn strict_json_keeps_the_digits_and_the_other_members_of_an_unusual_record() {
     let text = |it: &str| Some(Value::string(it));
     let cases = [
         (Text, r#""cut \ud83d""#, text("cut ?"), "String"),
-        (Text, "1.10", text("1.10"), "Number"),
+        (
+            Text,
+            "[1.10, \"\\u001B\"]",
+            text("[1.1,\"\\u001b\"]"),
+            "Array",
+        ),
         (Text, HUGE, text(HUGE), "String"),
         (
             Text,
-            "{ \"a\": [1.10, -0] }",
-            text("{\"a\":[1.10,-0]}"),
+            "[ -100000000000000000001 ]",
+            text("[-100000000000000000001]"),
+            "Array",
+        ),
+        (
+            Text,
+            "10000000000000000000",
+            text("10000000000000000000"),
+            "Number(10000000000000000000)",
+        ),
+        (
+            DataType::Map(Text.into(), BigInt.into()),
+            r#"{"a":"x","a":1}"#,
+            Some(Value::map(vec![(Value::string("a"), Value::Int(1))])),
             "Object",
         ),
         (Double, HUGE, None, "String"),

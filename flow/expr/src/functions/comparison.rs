@@ -73,7 +73,7 @@ fn joined(connective: &str, operator: &str, pairs: Vec<Vec<Expr>>) -> Result<Exp
 }
 
 /// Converts the arguments whose values cannot be compared as they are.
-pub(super) fn comparable(mut call: Call) -> Result<Call> {
+fn comparable(mut call: Call) -> Result<Call> {
     let common =
         call.args
             .iter()

@@ -55,8 +55,7 @@ pub fn call(name: &str, args: Vec<Expr>) -> Result<Option<Expr>> {
                 return Ok(None);
             };
             let has_doubles = args.iter().any(|it| it.data_type.is_approximate());
-            match has_doubles {
-                true if name == "IS DISTINCT FROM" => distinguish_doubles(args),
+            match has_doubles && name != "IS DISTINCT FROM" {
                 true => compare_doubles(name, args),
                 false => same(args),
             }
@@ -282,13 +281,22 @@ fn compare_doubles(name: &str, args: Vec<Expr>) -> Result<Expr> {
     call.binary(T::Boolean, move |a, b| Ok(holds(order(a, b)).into()))
 }
 
-/// NaN is not distinct from itself. The call is not [marked], so that stored jobs keep their plans.
-fn distinguish_doubles(args: Vec<Expr>) -> Result<Expr> {
-    let is_nan = |it: &Value| matches!(it, Value::Double(number) if number.is_nan());
-    let call = super::comparison::comparable(Call::new("IS DISTINCT FROM", args))?;
-    call.nullable(T::Boolean, 0, move |a| {
-        Ok(a[0] != a[1] && !a.iter().all(is_nan))
-    })
+/// `IS DISTINCT FROM` of floats, for which NaN is not distinct from itself. Jobs of release 0.5.0
+/// keep Flink's function, with which they have computed their state.
+#[doc(hidden)]
+pub fn distinguish_doubles(args: Vec<Expr>) -> Result<Option<Expr>> {
+    let Some(args) = comparable(without_mixed_floats(args)?)? else {
+        return Ok(None);
+    };
+    let mut call = marked("IS DISTINCT FROM", args).takes(&[Number, Number])?;
+    call.unify(|_| true)?;
+    let test = call.nullable(T::Boolean, 0, |a| {
+        Ok(match a.iter().any(Value::is_null) {
+            true => a[0] != a[1],
+            false => order(&a[0], &a[1]).is_ne(),
+        })
+    });
+    test.map(Some)
 }
 
 fn convert(expr: &Expr, to: &T) -> Result<Expr> {

@@ -12,26 +12,14 @@ use super::write::{write_label, write_string};
 /// A member's name, and where the whole member is in the output.
 type Member<'a> = (Cow<'a, str>, Range<usize>);
 
-/// How numbers are printed.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Numbers {
-    AsFlink,
-    AsWritten,
-}
-
 /// Reads the value at the cursor. Returns `None` if it is malformed.
-pub(super) fn compact(scanner: &mut Scanner<'_>, numbers: Numbers) -> Option<String> {
+pub(super) fn compact(scanner: &mut Scanner<'_>) -> Option<String> {
     let mut out = Vec::new();
-    value(scanner, &mut out, numbers, 0)?;
+    value(scanner, &mut out, 0)?;
     String::from_utf8(out).ok()
 }
 
-fn value(
-    scanner: &mut Scanner<'_>,
-    out: &mut Vec<u8>,
-    numbers: Numbers,
-    depth: usize,
-) -> Option<()> {
+fn value(scanner: &mut Scanner<'_>, out: &mut Vec<u8>, depth: usize) -> Option<()> {
     let content_start = out.len() + 1;
     let separate = |out: &mut Vec<u8>| out.extend((out.len() > content_start).then_some(b','));
     match scanner.peek()? {
@@ -40,7 +28,7 @@ fn value(
             out.push(b'[');
             scanner.members(b']', |scanner| {
                 separate(out);
-                value(scanner, out, numbers, depth + 1)
+                value(scanner, out, depth + 1)
             })?;
             out.push(b']');
         }
@@ -51,8 +39,7 @@ fn value(
                 separate(out);
                 let (name, start) = (scanner.name()?, out.len());
                 write_label(out, &name);
-                value(scanner, out, numbers, depth + 1)
-                    .map(|()| members.push((name, start..out.len())))
+                value(scanner, out, depth + 1).map(|()| members.push((name, start..out.len())))
             })?;
             if let Some(content) = without_repeats(out, members) {
                 out.truncate(content_start);
@@ -60,7 +47,7 @@ fn value(
             }
             out.push(b'}');
         }
-        b'-' | b'0'..=b'9' if numbers == Numbers::AsFlink => write_number(out, scanner.bare()?)?,
+        b'-' | b'0'..=b'9' => write_number(out, scanner.bare()?)?,
         _ => out.extend_from_slice(scanner.bare()?.as_bytes()),
     }
     Some(())

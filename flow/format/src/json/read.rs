@@ -7,7 +7,7 @@ use flow_cdc::debezium::Schema;
 use flow_model::column::Column;
 use flow_model::{DataType, Field, Need, Row, Value};
 
-use super::compact::{Numbers, compact};
+use super::compact::compact;
 use super::scan::{Label, Scanner};
 use super::shortcut::{Shortcut, put, read_into};
 use super::{Settings, encoded, postgres_text};
@@ -515,9 +515,7 @@ impl Pass<'_> {
                 })?;
                 Some(Value::map(entries))
             }
-            (Shape::Scalar(data_type), _) => {
-                self.scalar(&compact(scanner, Numbers::AsFlink)?, data_type)
-            }
+            (Shape::Scalar(data_type), _) => self.scalar(&compact(scanner)?, data_type),
             _ => {
                 scanner.skip(0)?;
                 match shape {

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use flow_model::{DataType, Field, Need, Row, Value};
 use serde_json::Value as Json;
 
-use super::compact::{Numbers, compact};
+use super::compact::compact;
 use super::scan::Scanner;
 use super::{Reader, Settings};
 use crate::{Decode, RecordError, text_of};
@@ -109,10 +109,11 @@ fn outline_at(scanner: &mut Scanner<'_>, depth: usize) -> Option<Json> {
         _ => match scanner.bare()? {
             "null" => Json::Null,
             text @ ("true" | "false") => (text == "true").into(),
-            text => match (text.parse::<i64>(), double_of(text)) {
-                (Ok(integer), _) => integer.into(),
-                (_, Some(double)) => double.clamp(f64::MIN, f64::MAX).into(),
-                (_, None) => text.into(),
+            text => match (text.parse::<i64>(), text.parse::<u64>(), double_of(text)) {
+                (Ok(integer), ..) => integer.into(),
+                (_, Ok(integer), _) => integer.into(),
+                (.., Some(double)) => double.clamp(f64::MIN, f64::MAX).into(),
+                (.., None) => text.into(),
             },
         },
     })
@@ -185,8 +186,24 @@ fn members(object: &str, fields: &[Field], need: &Need) -> Result<Vec<Value>, Re
     fields.iter().enumerate().map(member).collect()
 }
 
-/// Converts the text of a valid value. STRING holds every value, as JSON text with the numbers as
-/// they are written.
+/// Prints a valid value. Jobs have such texts in their state, so they are those of `serde_json`
+/// unless that refuses the value, or rounds an integer beyond 64 bits.
+fn printed(json: &str) -> Option<String> {
+    let mut tokens = json.split(['[', ']', '{', '}', ',', ':']).map(str::trim);
+    let has_huge_integer = tokens.any(|it| {
+        let digits = it.strip_prefix('-').unwrap_or(it);
+        !digits.is_empty()
+            && digits.bytes().all(|byte| byte.is_ascii_digit())
+            && it.parse::<i64>().is_err()
+            && it.parse::<u64>().is_err()
+    });
+    match serde_json::from_str::<Json>(json) {
+        Ok(value) if !has_huge_integer => Some(value.to_string()),
+        _ => compact(&mut Scanner::strict(json)),
+    }
+}
+
+/// Converts the text of a valid value. STRING holds every value, as JSON text.
 fn convert(json: &str, data_type: &DataType, need: &Need) -> Result<Value, RecordError> {
     let whole = |number: f64| {
         (number.fract() == 0.0 && number.abs() < EXACT_INTEGER_MAX).then_some(number as i64)
@@ -195,7 +212,7 @@ fn convert(json: &str, data_type: &DataType, need: &Need) -> Result<Value, Recor
     let value = match (data_type, scanner.peek()) {
         _ if json == "null" || !need.any() => Some(Value::Null),
         (DataType::String, Some(b'"')) => scanner.string().map(Value::string),
-        (DataType::String, _) => compact(&mut scanner, Numbers::AsWritten).map(Value::string),
+        (DataType::String, _) => printed(json).map(Value::string),
         (DataType::Boolean, _) => json.parse().ok().map(Value::Bool),
         (DataType::BigInt, _) => {
             (json.parse().ok().or_else(|| whole(json.parse().ok()?))).map(Value::Int)
@@ -207,9 +224,13 @@ fn convert(json: &str, data_type: &DataType, need: &Need) -> Result<Value, Recor
             Some(items.collect::<Result<_, _>>()?)
         }
         (DataType::Map(_, value_type), Some(b'{')) => {
-            let entry =
-                |(key, json)| Ok((Value::string(key), convert(json, value_type, &Need::All)?));
-            let entries = parts(json).into_iter().map(entry);
+            // A repeated key has its first position and its last value.
+            let parts = parts(json);
+            let mut last = HashMap::<_, _>::from_iter(parts.iter().map(|it| (&it.0, it.1)));
+            let entries = parts.iter().filter_map(|(key, _)| {
+                let value = convert(last.remove(key)?, value_type, &Need::All);
+                Some(value.map(|it| (Value::string(key), it)))
+            });
             Some(Value::map(entries.collect::<Result<_, RecordError>>()?))
         }
         (DataType::Row(fields), Some(b'{')) => {

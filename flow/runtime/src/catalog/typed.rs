@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use flow_connector_api::source_host::{CapturedTable, SOURCE_TYPES_HEADER};
-use flow_format::json::parse_record;
+use flow_format::json::{outline, parse_record};
 use flow_format::wrapped::{TYPES_HEADER, fields_of_header, fields_of_schema};
 use flow_model::{DataType, Field, Options, SourceType};
 use flow_plan::{Column, Table};
@@ -165,7 +165,7 @@ impl Newest {
         } else if self.types.is_some() {
             return serde_json::from_slice(&self.source_types).unwrap_or_default();
         }
-        let value = parse_record(&self.value);
+        let value = outline(&self.value);
         let avro = records.options.get("value.avro-confluent.schema");
         let avro = avro.map(|it| parse_record(it.as_bytes()));
         let schema = avro.as_ref().unwrap_or(&value["schema"]);
@@ -215,7 +215,7 @@ impl Newest {
             return of_events(records, self.described_fields(&[])?, &key, JSON_EVENTS);
         }
 
-        let [key, value] = [&self.key, &self.value].map(|it| parse_record(it));
+        let [key, value] = [&self.key, &self.value].map(|it| outline(it));
         let described = fields_of_schema(&value["schema"]);
         if !is_event(payload(&value)) {
             return of_payloads(records, described, fields_of_schema(&key["schema"]));
@@ -313,6 +313,24 @@ mod tests {
             });
             assert_eq!(source_type(&schema), expected, "{schema}");
         }
+    }
+
+    #[test]
+    fn a_newest_event_with_half_a_surrogate_pair_has_a_typed_table() {
+        let newest = Newest {
+            value: br#"{"op":"c","before":null,"after":{"s":"cut \ud83d"}}"#.into(),
+            ..Newest::default()
+        };
+        let row = DataType::Row([Field::new("s", DataType::String)].into());
+        let events = Table {
+            name: "t".to_owned(),
+            columns: vec![Column::new(Field::new("after", row), None)],
+            primary_key: Vec::new(),
+            partition_keys: Vec::new(),
+            options: Options::default(),
+            position: Position::default(),
+        };
+        assert_eq!(newest.typed_table(&events).unwrap().columns[0].name, "s");
     }
 
     #[test]

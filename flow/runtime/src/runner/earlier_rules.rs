@@ -145,7 +145,7 @@ fn mistakes_nan(expr: &Expr, operands: &[Origin]) -> bool {
         return false;
     };
     let meets_nan = match function.name() {
-        "=" | "<>" => operands.iter().all(|it| it.may_be_nan),
+        "=" | "<>" | "IS DISTINCT FROM" => operands.iter().all(|it| it.may_be_nan),
         "<" | "<=" | ">" | ">=" => operands.iter().any(|it| it.may_be_nan),
         _ => false,
     };
@@ -492,6 +492,7 @@ mod tests {
             SELECT id, ?() OVER (ORDER BY x) AS a FROM t | dense_rank | row_number
             SELECT id, count(*) OVER (ORDER BY ?) AS a FROM t | x | n
             SELECT id FROM t WHERE (x, n) ? (SELECT x, n FROM t) | NOT IN | IN
+            SELECT id FROM t WHERE x IS DISTINCT FROM ? | x + 1 | 1
             SELECT id FROM t WHERE x > ? | ANY (SELECT x FROM t) | 1
             SELECT id, -n AS N FROM t ORDER BY ? LIMIT 2 | n | id
             SELECT id FROM (SELECT id FROM (SELECT id FROM t ?) a) b LIMIT 2 | ORDER BY n | WHERE n > 0

@@ -147,6 +147,13 @@ impl Planner<'_> {
         if self.cluster.rules == Rules::Flink {
             return flow_expr::call(name, args);
         }
+        if name == "IS DISTINCT FROM"
+            && self.cluster.is_exact()
+            && args.iter().any(|it| it.data_type.is_approximate())
+            && let Some(test) = standard::distinguish_doubles(args.clone())?
+        {
+            return Ok(test);
+        }
         let call = if self.cluster.keeps_decimals() {
             numeric::call
         } else {

@@ -287,6 +287,11 @@ fn nan_is_not_distinct_from_itself() {
         view.set("t", 1, &[nan(), y]);
         assert_eq!(view.commit(), expected);
     }
+
+    // A job of release 0.5.0 has counted such a row, and must be able to retract it.
+    let mut view = View::of_plan(earlier_plan("x DOUBLE, y DOUBLE", query));
+    view.set("t", 1, &[nan(), nan()]);
+    assert_eq!(view.commit(), "1");
 }
 
 #[test]
