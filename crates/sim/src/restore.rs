@@ -130,7 +130,8 @@ impl World {
 
     /// Called when a node becomes leader. If it lacks committed records under the second condition
     /// of ADR 0047, the partition is marked lost: the restored node voted without any witness, and
-    /// had reached no node that has those records. Any other loss violates an invariant.
+    /// had reached no node that has those records, except a learner whose report proved no rollback.
+    /// Any other loss violates an invariant.
     pub(crate) fn allow_unwitnessed_loss(&mut self, leader: BrokerId, partition: TopicPartition) {
         let Some(restored) = self.restore.as_ref().map(|restore| restore.node) else {
             return;
@@ -146,8 +147,12 @@ impl World {
             let watermarks = self.oracle.known_watermarks(partition);
             watermarks.into_values().max().unwrap_or(0)
         };
-        let mut witnesses = reached.into_iter().chain([leader]);
-        if witnesses.all(|id| {
+        let counts = |id: &BrokerId| {
+            !(reached.without_proof.contains(id)
+                && self.nodes[Self::index(*id)].is_learner_of(partition))
+        };
+        let witnesses = Vec::from_iter(reached.nodes.iter().copied().filter(counts));
+        if witnesses.into_iter().chain([leader]).all(|id| {
             let end = self.node(id).log_end(partition);
             end.is_none_or(|(end, _)| end < committed.unsigned_abs())
         }) {
