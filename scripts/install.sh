@@ -51,7 +51,7 @@ while [ $# -gt 0 ]; do
         --edge)
             with_worker=false
             # The profile of the shipped binary, for which the size limit holds.
-            options+=(--no-default-features --profile dist)
+            options+=(--no-default-features --profile edge)
             ;;
         --root)
             # The shell leaves the tilde in --root=~/DIRECTORY.

@@ -159,14 +159,15 @@ fn pack(options: &Options) -> Result<(PathBuf, PathBuf)> {
 }
 
 fn build_broker(options: &Options, target: &str) -> Result<PathBuf> {
-    let mut cargo = crate::cargo::command("build --locked --profile dist");
+    let profile = if options.is_edge { "edge" } else { "dist" };
+    let mut cargo = crate::cargo::command(&format!("build --locked --profile {profile}"));
     cargo
         .envs(toolchain::prepare(target, options.cross)?)
         .args(["--target", target])
         .args(["--package", "thalweg-broker", "--bin", "thalweg"])
         .args(options.is_edge.then_some("--no-default-features"));
     build(&mut cargo)?;
-    Ok(paths::target_dir().join(target).join("dist/thalweg"))
+    Ok(paths::target_dir().join(format!("{target}/{profile}/thalweg")))
 }
 
 fn check_broker(built: &Path, options: &Options, target: &str) -> Result<()> {

@@ -238,7 +238,7 @@ fn options_of_the_broker_leave_the_worker_out() {
     assert_eq!(cargo_calls("--broker-only"), ["--path broker"]);
     assert_eq!(
         cargo_calls("--edge"),
-        ["--path broker --no-default-features --profile dist"]
+        ["--path broker --no-default-features --profile edge"]
     );
     for options in [
         "--no-default-features",
