@@ -100,6 +100,7 @@ fn strict_json_gives_one_row_with_the_records_own_values_or_an_error() {
 fn strict_json_keeps_the_digits_and_the_other_members_of_an_unusual_record() {
     use DataType::{BigInt, Double, String as Text};
     const HUGE: &str = "100000000000000000001";
+    const QUOTED: &str = r#"["a,100000000000000000001,b",12345678.5,true]"#;
     let text = |it: &str| Some(Value::string(it));
     let cases = [
         (Text, r#""cut \ud83d""#, text("cut ?"), "String"),
@@ -110,6 +111,7 @@ fn strict_json_keeps_the_digits_and_the_other_members_of_an_unusual_record() {
             "Array",
         ),
         (Text, HUGE, text(HUGE), "String"),
+        (Text, QUOTED, text(QUOTED), "Array"),
         (
             Text,
             "[ -100000000000000000001 ]",

@@ -189,14 +189,19 @@ fn members(object: &str, fields: &[Field], need: &Need) -> Result<Vec<Value>, Re
 /// Prints a valid value. Jobs have such texts in their state, so they are those of `serde_json`
 /// unless that refuses the value, or rounds an integer beyond 64 bits.
 fn printed(json: &str) -> Option<String> {
-    let mut tokens = json.split(['[', ']', '{', '}', ',', ':']).map(str::trim);
-    let has_huge_integer = tokens.any(|it| {
-        let digits = it.strip_prefix('-').unwrap_or(it);
-        !digits.is_empty()
-            && digits.bytes().all(|byte| byte.is_ascii_digit())
-            && it.parse::<i64>().is_err()
-            && it.parse::<u64>().is_err()
-    });
+    let (mut scanner, mut has_huge_integer) = (Scanner::strict(json), false);
+    while let Some(byte) = scanner.peek() {
+        match byte {
+            b'"' => drop(scanner.string()?),
+            b'-' | b'0'..=b'9' => {
+                let number = scanner.bare()?;
+                has_huge_integer |= !number.contains(['.', 'e', 'E'])
+                    && number.parse::<i64>().is_err()
+                    && number.parse::<u64>().is_err();
+            }
+            _ => scanner.at += 1,
+        }
+    }
     match serde_json::from_str::<Json>(json) {
         Ok(value) if !has_huge_integer => Some(value.to_string()),
         _ => compact(&mut Scanner::strict(json)),
