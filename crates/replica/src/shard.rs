@@ -272,6 +272,8 @@ impl<D: Disk> Shard<D> {
         if let Role::Leader(leader) = replica.role {
             self.step_down(group, leader);
         }
+        let woken = self.waiters.on_change(group);
+        self.effects.extend(woken.into_iter().map(Effect::Wake));
 
         if let Some(copy) = replica.segment_copy {
             self.discard_copy(&copy);

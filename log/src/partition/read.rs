@@ -151,7 +151,7 @@ impl<D: Disk> PartitionLog<D> {
             let batch = rest.split_to(header.batch_bytes.min(rest.len()));
             read.bytes += u64::try_from(batch.len()).expect("a length fits 64 bits");
         }
-        read.waiting = Some(buffered);
+        read.waiting = Some(buffered).filter(|it| !it.is_empty());
         Ok(read)
     }
 

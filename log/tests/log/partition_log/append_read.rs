@@ -159,7 +159,8 @@ on_both_disks! {
         assert_eq!(waiting(&some).map(|bytes| bytes as u64), Some(some.bytes));
         let one = log.log.read(offset(28), 1, offset(42), true).unwrap();
         assert_eq!((one.first, one.next), (offset(27), offset(30)));
-        assert_eq!(log.log.read(offset(28), 1, offset(42), false).unwrap().bytes, 0);
+        let none = log.log.read(offset(28), 1, offset(42), false).unwrap();
+        assert_eq!((none.bytes, waiting(&none)), (0, None));
         let end = log.log.read(offset(24), u64::MAX, offset(39), true).unwrap();
         assert_eq!((end.first, end.next), (offset(24), offset(39)));
 

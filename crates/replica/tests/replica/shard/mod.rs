@@ -182,6 +182,20 @@ fn delayed_fetch_wakes_on_enough_bytes_or_at_its_deadline() {
 }
 
 #[test]
+fn delayed_fetch_wakes_when_a_replica_that_does_not_lead_is_removed() {
+    let (mut node, mut spec) = (Node::new(SimDisk::new(1)), spec("orders"));
+    spec.voters.push((ReplicaId(2), BrokerId(2)));
+    let group = node.shard.add(spec, NOW);
+    assert!(!node.shard.is_serving(group));
+    let fetch = node
+        .shard
+        .wait(vec![group], 1, Isolation::Uncommitted, Tick(9_000));
+    node.shard.remove(group);
+    let mut effects = node.shard.take_effects().into_iter();
+    assert!(effects.any(|it| matches!(it, Effect::Wake(woken) if Some(woken) == fetch)));
+}
+
+#[test]
 fn full_disk_rejects_appends_until_space_is_freed() {
     let mut node = Node::new(SimDisk::new(1));
     let group = node.add_unbuffered("orders");
