@@ -77,8 +77,8 @@ pub use replacement::replace_idle_follower;
 pub use replacement::replace_replicas;
 #[doc(hidden)]
 pub use reverts::{
-    elect_learner_of_restored_voter, give_up_after_blackout, give_up_partner,
-    restore_sole_controller,
+    elect_learner_of_restored_voter, give_up_after_blackout, give_up_beside_learner,
+    give_up_partner, restore_beside_learner, restore_sole_controller,
 };
 pub use reverts::{
     restore_after_blackout, restore_elected_replica, restore_sole_voter,

@@ -4,7 +4,7 @@
 //! one. Only restores that would destroy the last copy of records are excluded: that of the
 //! metadata log's sole voter, and any while the cluster recovers from another disk fault.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use thalweg_cluster::metadata_log::METADATA_PARTITION;
 use thalweg_model::{BrokerId, LeaderEpoch, LogIndex, Term, TopicPartition};
@@ -34,8 +34,6 @@ pub(crate) struct Restore {
     /// The end offset and last entry of each of its partitions, from the first leader that was
     /// seen. The high watermark would leave out records whose acknowledgements are in flight.
     catch_up_targets: BTreeMap<TopicPartition, (u64, (Term, LogIndex))>,
-    /// The nodes that were down at its last start.
-    down_at_start: BTreeSet<BrokerId>,
 }
 
 impl World {
@@ -114,15 +112,7 @@ impl World {
             node: id,
             terms,
             catch_up_targets: BTreeMap::new(),
-            down_at_start: BTreeSet::new(),
         });
-    }
-
-    pub(crate) fn note_start(&mut self, id: BrokerId) {
-        if let Some(restore) = self.restore.as_mut().filter(|it| it.node == id) {
-            let nodes = (1..).map(BrokerId).zip(&self.nodes);
-            restore.down_at_start = nodes.filter(|it| !it.1.is_up()).map(|it| it.0).collect();
-        }
     }
 
     /// After an unclean election, a partition's log may never be as long again.
@@ -140,8 +130,7 @@ impl World {
 
     /// Called when a node becomes leader. If it lacks committed records under the second condition
     /// of ADR 0047, the partition is marked lost: the restored node voted without any witness, and
-    /// had reached no node that has those records, except a learner that was down at its start and
-    /// then proved no rollback. Any other loss violates an invariant.
+    /// had reached no node that has those records. Any other loss violates an invariant.
     pub(crate) fn allow_unwitnessed_loss(&mut self, leader: BrokerId, partition: TopicPartition) {
         let Some(restored) = self.restore.as_ref().map(|restore| restore.node) else {
             return;
@@ -157,13 +146,8 @@ impl World {
             let watermarks = self.oracle.known_watermarks(partition);
             watermarks.into_values().max().unwrap_or(0)
         };
-        let counts = |id: &BrokerId| {
-            !((self.restore.as_ref()).is_some_and(|it| it.down_at_start.contains(id))
-                && reached.without_proof.contains(id)
-                && self.nodes[Self::index(*id)].is_learner_of(partition))
-        };
-        let witnesses = Vec::from_iter(reached.nodes.iter().copied().filter(counts));
-        if witnesses.into_iter().chain([leader]).all(|id| {
+        let mut witnesses = reached.into_iter().chain([leader]);
+        if witnesses.all(|id| {
             let end = self.node(id).log_end(partition);
             end.is_none_or(|(end, _)| end < committed.unsigned_abs())
         }) {

@@ -201,6 +201,58 @@ pub fn restore_after_blackout(seed: u64, is_copy: bool, quorum_wait_ms: u64) -> 
     })
 }
 
+/// As [`restore_after_blackout`], but a broker has copied the metadata that the restored node has
+/// forgotten. It was cut off from that node, so it proves no rollback. The restored node is killed
+/// while it waits, after which its volume has stayed mounted.
+#[must_use]
+pub fn restore_beside_learner(seed: u64) -> Outcome {
+    run_scenario(seed, 1_000, quorum_and_broker(), 3, |world| {
+        for id in [FIRST, RESTORED, THIRD, FOURTH] {
+            world.stop(id, Crash::Kill);
+        }
+        world.node(RESTORED).back_up();
+        world.network.isolate(FOURTH, &[RESTORED]);
+        world.phase(&[], &[FIRST, RESTORED, FOURTH])?;
+
+        world.revert(false);
+        world.stop(FIRST, Crash::PowerLoss);
+        world.phase(&[], &[])?;
+        world.network.heal();
+        world.phase_without_leader(&[RESTORED, THIRD])?;
+        world.check_wait_for_learner(RESTORED)?;
+        world.stop(RESTORED, Crash::Kill);
+        world.phase_without_leader(&[RESTORED])?;
+        world.check_wait_for_learner(RESTORED)?;
+        world.phase(&[], &[FIRST])
+    })
+}
+
+/// The controller loses its followers, and a broker copies entries that are never committed. The
+/// followers return after the controller has failed. They cannot tell that from
+/// [`restore_beside_learner`], so they wait until the operator gives the controller up.
+#[must_use]
+pub fn give_up_beside_learner(seed: u64) -> Outcome {
+    run_scenario(seed, 1_000, quorum_and_broker(), 3, |world| {
+        world.phase(&[FOURTH], &[])?;
+        let controller = world.view_of(FIRST).controller;
+        let mut followers = vec![FIRST, RESTORED, THIRD];
+        let at = followers.iter().position(|&id| Some(id) == controller);
+        let controller = followers.remove(at.unwrap_or_default());
+        world.phase(&followers, &[FOURTH])?;
+
+        world.phase(&[controller], &[])?;
+        world.phase_without_leader(&followers)?;
+        world.check_wait_for_learner(followers[0])?;
+        world.give_up(followers[1], controller);
+        world.give_up_on(followers[0], controller)?;
+        world.phase(&[], &[controller])
+    })
+}
+
+fn quorum_and_broker() -> Vec<Role> {
+    [Role::Combined, Role::Combined, Role::Combined, Role::Broker].into()
+}
+
 /// A disk is copied while the first node is down. The copied node restarts and continues with that
 /// one. Only the third node's metadata log has the restart, because its history was not saved.
 #[must_use]
@@ -331,6 +383,20 @@ impl World {
         }
         let rule = "no partition waits for a node that is given up";
         Err(Violation::new(rule, "the topic has no leader".to_owned()))
+    }
+
+    /// Checks that a node tells the operator to start or give up a voter, without a time limit.
+    fn check_wait_for_learner(&mut self, id: BrokerId) -> Result<(), Violation> {
+        let view = self.view_of(id);
+        let found = (self.node(id).recovery()).map(|it| {
+            let limit = it.guard().limits().of_metadata();
+            (it.awaited_absent(&view), limit)
+        });
+        if view.controller.is_none() && found == Some((&view.voters - &view.live, None)) {
+            return Ok(());
+        }
+        let rule = "a learner's longer log makes the metadata quorum await the absent voter";
+        Err(Violation::new(rule, format!("{id} awaits {found:?}")))
     }
 
     fn has_leader(&self) -> bool {

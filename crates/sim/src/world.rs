@@ -702,7 +702,6 @@ impl World {
 
         let start = self.nodes[Self::index(id)].start(&self.catalog, now)?;
         self.trace.note(now, || format!("{id} starts: {start:?}"));
-        self.note_start(id);
         match start {
             Start::Up => self.process_outputs(id),
             Start::Interrupted => {

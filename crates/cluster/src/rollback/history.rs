@@ -215,6 +215,10 @@ pub(super) struct History {
     /// since. All volumes may have been reverted. Release 0.5.0 leaves it out.
     #[prost(bool, tag = "27")]
     pub(super) is_cold_start: bool,
+    /// The volume was mounted anew or copied, and not all replicas have caught up since. Release 0.5.0
+    /// leaves it out.
+    #[prost(bool, tag = "28")]
+    pub(super) is_remounted: bool,
 }
 
 /// A history as it was found at a start.
@@ -271,6 +275,7 @@ impl History {
         let contacts = std::mem::take(&mut history.contacts);
         let is_copy = stored.is_some_and(|stored| stored.is_copy);
         let is_remounted = stored.is_some_and(|stored| !stored.has_stayed_mounted);
+        history.is_remounted |= is_copy || is_remounted;
         if (is_copy || is_remounted && !history.is_stopped) && !history.is_unwitnessed {
             history.is_unwitnessed = true;
             history.pending_witnesses.clone_from(&contacts);
@@ -525,6 +530,7 @@ impl History {
         (self.is_rolled_back, self.is_copy, self.lacks_start) = (false, false, false);
         self.is_unwitnessed = false;
         self.is_cold_start &= !damaged.is_empty();
+        self.is_remounted &= !damaged.is_empty();
         self.pending_witnesses.clear();
         self.copy_doubts = None;
 
@@ -576,8 +582,8 @@ impl History {
     pub(super) fn differs_beyond_blocks(&self, other: &Self) -> bool {
         let without_blocks = |history: &Self| {
             let mut history = history.clone();
-            // The end of a cold start needs no save of its own: forgetting it only skips terms.
-            history.is_cold_start = false;
+            // Clearing these needs no save of its own, because they only make the next start careful.
+            (history.is_cold_start, history.is_remounted) = (false, false);
             for sighting in history.sightings.values_mut() {
                 sighting.position.block = 0;
             }

@@ -22,6 +22,8 @@ pub enum HoldCause {
     Crashed,
     /// Its machine has stopped while topics had write caching.
     LostCache,
+    /// Its volume may have been reverted, and a learner has more than the voters that run.
+    LearnerAhead,
 }
 
 impl fmt::Display for HoldCause {
@@ -33,6 +35,9 @@ impl fmt::Display for HoldCause {
             Self::AllCrashed => "all nodes stopped uncleanly, as far as it knows",
             Self::Crashed => "it stopped uncleanly, and no running node saw it stop",
             Self::LostCache => "it stopped uncleanly, and may have lost its write cache",
+            Self::LearnerAhead => {
+                "a replica that does not vote has entries that the running voters lack"
+            }
         })
     }
 }

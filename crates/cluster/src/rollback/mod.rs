@@ -206,6 +206,8 @@ pub struct Guard {
     awaits_cached: bool,
     /// A replica waits that was damaged when this node started from a restored disk.
     awaits_restored: bool,
+    /// A replica waits for a node because of a learner's log.
+    awaits_for_learner: bool,
 }
 
 impl Guard {
@@ -264,6 +266,7 @@ impl Guard {
             cache_permits: CachePermits::new(shard),
             awaits_cached: false,
             awaits_restored: false,
+            awaits_for_learner: false,
         }
     }
 
@@ -399,6 +402,8 @@ impl Guard {
             HoldCause::AllCrashed
         } else if self.awaits_cached {
             HoldCause::LostCache
+        } else if self.awaits_for_learner {
+            HoldCause::LearnerAhead
         } else {
             HoldCause::Crashed
         }
@@ -514,7 +519,7 @@ impl Guard {
             ..Waiting::default()
         };
         (self.limits, self.awaits_cached) = (HoldLimits::default(), false);
-        self.awaits_restored = false;
+        (self.awaits_restored, self.awaits_for_learner) = (false, false);
         // For each node: the partitions to query, and whether a response about one is still
         // missing.
         let mut queries = BTreeMap::<BrokerId, (Vec<TopicPartition>, bool)>::new();
@@ -548,6 +553,7 @@ impl Guard {
             let may_trust = may_trust
                 && if is_metadata {
                     self.has_majority(&survey)
+                        && self.has_asked_learners(shard, &survey, responses, now.tick)
                 } else {
                     image.is_some()
                 };
@@ -574,6 +580,7 @@ impl Guard {
                 let end = Some(self.wait_end(node, &survey));
                 self.awaits_cached |= self.may_have_lost_cached(node, &survey);
                 self.awaits_restored |= self.history.was_restored_while_damaged(group);
+                self.awaits_for_learner |= self.learner_shows_more(&survey);
                 if is_metadata {
                     self.limits.metadata = self.limits.metadata.max(end);
                 }
@@ -619,6 +626,7 @@ impl Guard {
         } else if self.history.is_rolled_back()
             || self.history.has_missed_survey(survey.group)
             || self.may_have_lost_cached(node, survey)
+            || survey.missing.contains(&node) && self.learner_shows_more(survey)
             || is_strict && survey.partition != METADATA_PARTITION
         {
             Wait::Unlimited
@@ -633,6 +641,32 @@ impl Guard {
             Wait::Limited => self.limited_wait_ends,
             Wait::Unlimited => NEVER,
         }
+    }
+
+    /// Whether a learner's log is all that a rollback may have left of committed entries. Its node
+    /// proves nothing if it has crashed before it saved its sighting, or was cut off from this one.
+    fn learner_shows_more(&self, survey: &Survey<'_>) -> bool {
+        self.may_bypass_reverted(survey) && survey.has_learner_ahead()
+    }
+
+    /// Whether a vote would do without a voter, on a volume that may have been reverted.
+    fn may_bypass_reverted(&self, survey: &Survey<'_>) -> bool {
+        self.history.is_remounted && !survey.is_alone() && !survey.is_complete()
+    }
+
+    /// Whether the running learners of the metadata log have responded, or need not. A survey awaits
+    /// only its voters, because every node of the cluster has a replica.
+    fn has_asked_learners<D: Disk>(
+        &self,
+        shard: &Shard<D>,
+        survey: &Survey<'_>,
+        responses: &Responses,
+        now: Tick,
+    ) -> bool {
+        let mut running = (self.last_status.keys()).filter(|&&node| shard.is_node_live(node));
+        !self.may_bypass_reverted(survey)
+            || now >= self.started.after_ms(RESPONSE_TIMEOUT_MS)
+            || running.all(|node| responses.contains_key(node))
     }
 
     /// Whether the partition may have had terms that none of the responding replicas remembers.

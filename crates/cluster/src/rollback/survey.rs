@@ -146,6 +146,13 @@ impl<'a> Survey<'a> {
         })
     }
 
+    /// Whether a learner has entries that no responding voter has. They were never committed, or an
+    /// absent voter has committed them together with the replica here, which has forgotten them.
+    pub(super) fn has_learner_ahead(&self) -> bool {
+        let of_voters = self.floor(false, |_| true).max(self.own.last);
+        self.ends.iter().any(|(_, end)| end.last > of_voters)
+    }
+
     /// Whether a replica that leads has responded.
     pub(super) fn has_leader(&self) -> bool {
         self.ends.iter().any(|(_, end)| end.leads)
@@ -181,9 +188,10 @@ impl<'a> Survey<'a> {
     /// The most complete log of the other voters on the nodes that `counts` names.
     ///
     /// A learner may be ahead with entries that were never committed, and cannot be elected. It
-    /// counts only after a rollback of the sole voter, because it then has the only copy. A
-    /// former voter that has missed its removal still reports itself as a voter, so the most complete
-    /// log decides too. After any rollback, a learner counts whose promotion may have been committed.
+    /// counts only after a rollback, if it may have the only copy: the replica here was the sole
+    /// voter, or another voter has shown no log. A former voter that has missed its removal still
+    /// reports itself as a voter, so the most complete log names the voters. After any rollback, a
+    /// learner counts whose promotion may have been committed.
     pub(super) fn floor(
         &self,
         is_rolled_back: bool,
@@ -191,8 +199,12 @@ impl<'a> Survey<'a> {
     ) -> (Term, LogIndex) {
         let others = || self.ends.iter().map(|&(_, end)| end);
         let best = others().max_by_key(|end| end.last);
-        let was_alone = best.is_some_and(|best| best.voters == [self.own.replica]);
-        let takes_learners = is_rolled_back && (was_alone || others().all(|end| !end.votes()));
+        let voters = best.map_or(&[][..], |best| &best.voters);
+        let has_log = |&voter| voter == self.own.replica || others().any(|it| it.replica == voter);
+        let takes_learners = is_rolled_back
+            && (voters == [self.own.replica]
+                || !voters.iter().all(has_log)
+                || others().all(|end| !end.votes()));
         let takes = |node| takes_learners || is_rolled_back && self.promoted.contains(&node);
         let ends = self.ends.iter();
         let ends = ends.filter(|&&(node, end)| counts(node) && (takes(node) || end.votes()));
@@ -260,6 +272,8 @@ mod tests {
             (&[1, 2], &[1, 2], false, true, 58),
             (&[1, 2], &[1, 2], true, true, 73),
             (&[1, 2], &[1, 2], true, false, 58),
+            (&[1, 2, 4], &[1, 2, 4], false, true, 73),
+            (&[1, 2, 4], &[1, 2, 4], false, false, 58),
         ] {
             let (other, learner) = (end(2, 58, stale_voters), end(3, 73, voters));
             let survey = Survey {

@@ -175,7 +175,7 @@ pub(crate) struct SimNode {
     profile: Option<NodeProfile>,
     /// The entries of [`Self::trusted_after`] from earlier incarnations, since the disk was last
     /// restored.
-    trusted_before: BTreeMap<TopicPartition, trust::Reached>,
+    trusted_before: BTreeMap<TopicPartition, BTreeSet<BrokerId>>,
     /// See [`Self::has_bypassed`]; for earlier incarnations, also before a restore.
     contacts_before: Contacts,
     /// The part of [`Self::bulk_bytes`] from earlier incarnations.

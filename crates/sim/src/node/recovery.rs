@@ -8,7 +8,7 @@ use thalweg_cluster::node_recovery::{Action, Event, NodeStart, Notice, Recovery}
 use thalweg_model::{BrokerId, Now, Term, Tick, TopicPartition, Uuid};
 
 use super::membership::RequestKind;
-use super::trust::{Contacts, Reached};
+use super::trust::Contacts;
 use super::{Output, Running, SimNode};
 use crate::control_message::ControlMessage;
 
@@ -22,7 +22,7 @@ pub(super) struct RecoveryDriver {
     /// The nodes that have sent a status or log ends.
     pub(super) reached: BTreeSet<BrokerId>,
     /// See [`SimNode::trusted_after`]; with the term of the last entry at that moment.
-    pub(super) trusted: BTreeMap<TopicPartition, (Reached, Option<Term>)>,
+    pub(super) trusted: BTreeMap<TopicPartition, (BTreeSet<BrokerId>, Option<Term>)>,
     pub(super) contacts: Contacts,
     /// A witness has proven a rollback to this process.
     pub(super) has_proof: bool,

@@ -25,18 +25,10 @@ impl Contacts {
     }
 }
 
-/// The nodes that a node had reached at a vote without a complete survey.
-#[derive(Clone, Debug)]
-pub(crate) struct Reached {
-    pub(crate) nodes: BTreeSet<BrokerId>,
-    /// Those that had reported as witnesses, if no report had proven a rollback.
-    pub(crate) without_proof: BTreeSet<BrokerId>,
-}
-
 impl SimNode {
     /// The nodes that this node had reached when it let a replica vote, assuming that the replica
     /// was not rolled back. `None` if it made no such assumption.
-    pub(crate) fn trusted_after(&self, partition: TopicPartition) -> Option<&Reached> {
+    pub(crate) fn trusted_after(&self, partition: TopicPartition) -> Option<&BTreeSet<BrokerId>> {
         let driver = self
             .running
             .as_ref()
@@ -51,14 +43,6 @@ impl SimNode {
         let driver = self.running.as_ref().and_then(|it| it.recovery.as_ref());
         self.contacts_before.has_missed(node)
             || driver.is_some_and(|it| it.contacts.has_missed(node))
-    }
-
-    pub(crate) fn is_learner_of(&self, partition: TopicPartition) -> bool {
-        let end = self.shard().and_then(|shard| {
-            let (group, _) = shard.local_replica(partition)?;
-            shard.log_end(group)
-        });
-        end.is_some_and(|end| end.is_learner)
     }
 
     pub(crate) fn was_restored(&self) -> bool {
@@ -123,16 +107,7 @@ impl Running {
                 && let Entry::Vacant(entry) = driver.trusted.entry(partition)
             {
                 let last_term = self.shard.log_end(group).map(|end| end.last.0);
-                let (nodes, guard) = (driver.reached.clone(), driver.machine.guard());
-                let mut without_proof = nodes.clone();
-                without_proof.retain(|&node| !driver.has_proof && guard.has_status_from(node));
-                entry.insert((
-                    Reached {
-                        nodes,
-                        without_proof,
-                    },
-                    last_term,
-                ));
+                entry.insert((driver.reached.clone(), last_term));
                 // After a proven rollback, the guard also bypasses a node that has gone silent again.
                 let mut live = driver.reached.clone();
                 live.retain(|&node| self.shard.is_node_live(node));

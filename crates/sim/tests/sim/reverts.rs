@@ -2,9 +2,10 @@
 //! 0047 allows a loss.
 
 use thalweg_sim::{
-    Outcome, elect_learner_of_restored_voter, give_up_after_blackout, give_up_partner,
-    restore_after_blackout, restore_elected_replica, restore_sole_controller, restore_sole_voter,
-    restore_to_before_registration, return_from_blackout,
+    Outcome, elect_learner_of_restored_voter, give_up_after_blackout, give_up_beside_learner,
+    give_up_partner, restore_after_blackout, restore_beside_learner, restore_elected_replica,
+    restore_sole_controller, restore_sole_voter, restore_to_before_registration,
+    return_from_blackout,
 };
 
 fn assert_keeps_all(outcome: &Outcome) {
@@ -79,6 +80,21 @@ fn a_topic_waits_longer_than_the_metadata_quorum() {
     assert_eq!(outcome.violation, None);
     assert_eq!(outcome.partitions_given_up, 0);
     assert!(outcome.has_unwitnessed_loss);
+}
+
+/// Seed 812000074 once produced this case.
+#[test]
+fn a_learner_with_more_makes_a_reverted_volume_wait_for_the_absent_voter() {
+    assert_keeps_all(&restore_beside_learner(1));
+}
+
+#[test]
+fn giving_up_the_absent_voter_ends_the_wait_that_a_learner_has_caused() {
+    let outcome = give_up_beside_learner(1);
+    assert_eq!(outcome.violation, None);
+    assert_eq!(outcome.partitions_given_up, 0);
+    assert!(!outcome.has_unwitnessed_loss);
+    assert!(outcome.acknowledged > 50, "{}", outcome.acknowledged);
 }
 
 #[test]
