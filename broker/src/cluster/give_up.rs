@@ -8,6 +8,7 @@ use bytes::Bytes;
 use prost::Message;
 use thalweg_cluster::message;
 use thalweg_cluster::node_recovery::{Event, named, possible_losses};
+use thalweg_cluster::rollback::HoldCause;
 use thalweg_metadata::controller::Refusal;
 use thalweg_model::{BrokerId, ErrorCode};
 use tokio::time::{sleep, timeout};
@@ -177,8 +178,13 @@ impl Cluster {
         }
         if !request.is_confirmed {
             let warning = self.with_recovery(|it| it.restore_evidence()).flatten().map(|cause| {
+                let fate = if matches!(cause, HoldCause::LearnerAhead(_)) {
+                    "giving up discards those entries, and `thalweg recover` keeps them"
+                } else {
+                    "they are lost unless another remaining node has them"
+                };
                 format!(
-                    "node {own} may lack records and metadata changes that it had acknowledged, because {cause}; they are lost unless another remaining node has them"
+                    "node {own} may lack records and metadata changes that it had acknowledged, because {cause}; {fate}"
                 )
             });
             return GiveUpResponse {

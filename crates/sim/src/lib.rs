@@ -56,11 +56,11 @@ pub use balancing::{Model, Thread, check_balancer};
 pub use busy::keep_busy_leaders;
 #[doc(hidden)]
 pub use drill::{
-    DrillOutcome, Histories, Trimmed, lose_sole_voter_and_grant,
+    DrillOutcome, Histories, LearnerCase, Trimmed, lose_sole_voter_and_grant,
     recover_beside_follower_of_restored, recover_restored_and_intact, restart_reverted_nodes,
     restore_beside_damaged_partner, return_after_unproven_revert,
-    return_folders_with_cached_record, return_with_reused_replica_id, revert_unsaved_sole_voter,
-    run_drill,
+    return_folders_with_cached_record, return_with_reused_replica_id, revert_beside_learner,
+    revert_unsaved_sole_voter, run_drill,
 };
 #[doc(hidden)]
 pub use election_scenarios::{elect_corrupt_replica, elect_damaged_replica, elect_stale_replica};

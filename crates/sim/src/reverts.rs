@@ -233,12 +233,16 @@ pub fn restore_beside_learner(seed: u64) -> Outcome {
 #[must_use]
 pub fn give_up_beside_learner(seed: u64) -> Outcome {
     run_scenario(seed, 1_000, quorum_and_broker(), 3, |world| {
-        world.phase(&[FOURTH], &[])?;
         let controller = world.view_of(FIRST).controller;
         let mut followers = vec![FIRST, RESTORED, THIRD];
         let at = followers.iter().position(|&id| Some(id) == controller);
         let controller = followers.remove(at.unwrap_or_default());
-        world.phase(&followers, &[FOURTH])?;
+        for &id in &followers {
+            world.stop(id, Crash::PowerLoss);
+        }
+        let now = world.schedule.now();
+        world.node(controller).create_topic("uncommitted", 1, now);
+        world.phase(&[], &[])?;
 
         world.phase(&[controller], &[])?;
         world.phase_without_leader(&followers)?;

@@ -60,7 +60,6 @@ impl Recovery {
             HoldCause::Crashed,
             HoldCause::AllCrashed,
             HoldCause::LostCache,
-            HoldCause::LearnerAhead,
         ];
         Some(self.guard.cause()).filter(|cause| !crashes.contains(cause))
     }

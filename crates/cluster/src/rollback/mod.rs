@@ -171,6 +171,8 @@ pub struct Guard {
     stored_metadata: Option<GroupId>,
     responses: BTreeMap<TopicPartition, Responses>,
     last_request: BTreeMap<BrokerId, Tick>,
+    /// Since when each running node has owed a response.
+    owes_response: BTreeMap<BrokerId, Tick>,
     /// Replicas that were released without a complete survey.
     trusted: BTreeSet<GroupId>,
     /// See [`Self::skip_terms`].
@@ -206,8 +208,8 @@ pub struct Guard {
     awaits_cached: bool,
     /// A replica waits that was damaged when this node started from a restored disk.
     awaits_restored: bool,
-    /// A replica waits for a node because of a learner's log.
-    awaits_for_learner: bool,
+    /// The node of a learner because of whose log a replica waits.
+    learner_ahead: Option<BrokerId>,
 }
 
 impl Guard {
@@ -245,6 +247,7 @@ impl Guard {
                 .map(|(group, _)| group),
             responses: BTreeMap::new(),
             last_request: BTreeMap::new(),
+            owes_response: BTreeMap::new(),
             trusted: BTreeSet::new(),
             skipped_terms: 0,
             limited_wait_ends: now,
@@ -266,7 +269,7 @@ impl Guard {
             cache_permits: CachePermits::new(shard),
             awaits_cached: false,
             awaits_restored: false,
-            awaits_for_learner: false,
+            learner_ahead: None,
         }
     }
 
@@ -398,12 +401,12 @@ impl Guard {
             self.history.cause()
         } else if self.awaits_restored {
             HoldCause::Copied
+        } else if let Some(node) = self.learner_ahead {
+            HoldCause::LearnerAhead(node)
         } else if self.have_witnesses_crashed == Some(true) {
             HoldCause::AllCrashed
         } else if self.awaits_cached {
             HoldCause::LostCache
-        } else if self.awaits_for_learner {
-            HoldCause::LearnerAhead
         } else {
             HoldCause::Crashed
         }
@@ -519,7 +522,7 @@ impl Guard {
             ..Waiting::default()
         };
         (self.limits, self.awaits_cached) = (HoldLimits::default(), false);
-        (self.awaits_restored, self.awaits_for_learner) = (false, false);
+        (self.awaits_restored, self.learner_ahead) = (false, None);
         // For each node: the partitions to query, and whether a response about one is still
         // missing.
         let mut queries = BTreeMap::<BrokerId, (Vec<TopicPartition>, bool)>::new();
@@ -550,10 +553,11 @@ impl Guard {
                 && !is_rolled_back
                 && awaits_reports
                 && !LaterDefect::ProofNotAwaited.is_on();
+            let awaits_learners = self.ask_learners(shard, &mut survey, responses, now.tick);
             let may_trust = may_trust
+                && !awaits_learners
                 && if is_metadata {
                     self.has_majority(&survey)
-                        && self.has_asked_learners(shard, &survey, responses, now.tick)
                 } else {
                     image.is_some()
                 };
@@ -580,7 +584,7 @@ impl Guard {
                 let end = Some(self.wait_end(node, &survey));
                 self.awaits_cached |= self.may_have_lost_cached(node, &survey);
                 self.awaits_restored |= self.history.was_restored_while_damaged(group);
-                self.awaits_for_learner |= self.learner_shows_more(&survey);
+                self.learner_ahead = self.learner_ahead.or(survey.learner_ahead);
                 if is_metadata {
                     self.limits.metadata = self.limits.metadata.max(end);
                 }
@@ -613,6 +617,9 @@ impl Guard {
             self.responses = responses;
         }
         (self.waiting, self.is_settled) = (waiting, is_settled);
+        let owing = (queries.iter()).filter(|(node, query)| query.1 && shard.is_node_live(**node));
+        let since = |node| *self.owes_response.get(node).unwrap_or(&now.tick);
+        self.owes_response = owing.map(|(node, _)| (*node, since(node))).collect();
         self.due_requests(queries, now.tick)
     }
 
@@ -626,7 +633,7 @@ impl Guard {
         } else if self.history.is_rolled_back()
             || self.history.has_missed_survey(survey.group)
             || self.may_have_lost_cached(node, survey)
-            || survey.missing.contains(&node) && self.learner_shows_more(survey)
+            || survey.learner_ahead.is_some() && survey.missing.contains(&node)
             || is_strict && survey.partition != METADATA_PARTITION
         {
             Wait::Unlimited
@@ -643,30 +650,32 @@ impl Guard {
         }
     }
 
-    /// Whether a learner's log is all that a rollback may have left of committed entries. Its node
-    /// proves nothing if it has crashed before it saved its sighting, or was cut off from this one.
-    fn learner_shows_more(&self, survey: &Survey<'_>) -> bool {
-        self.may_bypass_reverted(survey) && survey.has_learner_ahead()
-    }
-
-    /// Whether a vote would do without a voter, on a volume that may have been reverted.
-    fn may_bypass_reverted(&self, survey: &Survey<'_>) -> bool {
-        self.history.is_remounted && !survey.is_alone() && !survey.is_complete()
-    }
-
-    /// Whether the running learners of the metadata log have responded, or need not. A survey awaits
-    /// only its voters, because every node of the cluster has a replica.
-    fn has_asked_learners<D: Disk>(
+    /// Compares the learners' logs before a volume that may have been reverted does without a voter.
+    /// Their nodes prove nothing if they have crashed before they saved a sighting, or were cut off.
+    /// Returns whether a running node has yet to respond.
+    fn ask_learners<D: Disk>(
         &self,
         shard: &Shard<D>,
-        survey: &Survey<'_>,
+        survey: &mut Survey<'_>,
         responses: &Responses,
         now: Tick,
     ) -> bool {
-        let mut running = (self.last_status.keys()).filter(|&&node| shard.is_node_live(node));
-        !self.may_bypass_reverted(survey)
-            || now >= self.started.after_ms(RESPONSE_TIMEOUT_MS)
-            || running.all(|node| responses.contains_key(node))
+        let is_live = |node| shard.is_node_live(node);
+        if !self.history.is_remounted || !survey.would_bypass(is_live) {
+            return false;
+        }
+        survey.find_learner_ahead(is_live);
+
+        // A survey of the metadata log names only the voters, but every node has a replica.
+        let is_metadata = survey.partition == METADATA_PARTITION;
+        let mut nodes =
+            (survey.nodes.iter()).chain(self.last_status.keys().filter(|_| is_metadata));
+        nodes.any(|node| {
+            let since = self.owes_response.get(node).unwrap_or(&now);
+            is_live(*node)
+                && !responses.contains_key(node)
+                && now < since.after_ms(RESPONSE_TIMEOUT_MS)
+        })
     }
 
     /// Whether the partition may have had terms that none of the responding replicas remembers.

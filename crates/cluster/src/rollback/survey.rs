@@ -45,6 +45,8 @@ pub(super) struct Survey<'a> {
     /// See [`Response::may_be_promoted`].
     promoted: Vec<BrokerId>,
     ends: Vec<(BrokerId, &'a LogEnd)>,
+    /// See [`Self::find_learner_ahead`].
+    pub(super) learner_ahead: Option<BrokerId>,
 }
 
 impl<'a> Survey<'a> {
@@ -112,6 +114,7 @@ impl<'a> Survey<'a> {
             promoted: promoted.map(|(&node, _)| node).collect(),
             nodes,
             ends,
+            learner_ahead: None,
         })
     }
 
@@ -146,11 +149,35 @@ impl<'a> Survey<'a> {
         })
     }
 
-    /// Whether a learner has entries that no responding voter has. They were never committed, or an
+    /// Whether a vote here would do without another voter, and without a running leader's word.
+    pub(super) fn would_bypass(&self, is_live: impl Fn(BrokerId) -> bool) -> bool {
+        let others = || self.ends.iter().map(|&(_, end)| end);
+        let is_present = |&voter: &ReplicaId| {
+            let mut ends = self.ends.iter();
+            voter == self.own.replica || ends.any(|it| it.1.replica == voter && is_live(it.0))
+        };
+        // A replica may have forgotten its own promotion, and the voters are not known while they change.
+        let votes = self.own.votes() || others().any(|end| end.voters.contains(&self.own.replica));
+        let mut all = others().chain([&self.own]);
+        let lacks_voter = !self.promoted.is_empty()
+            || all.any(|end| end.voters.is_empty() || !end.voters.iter().all(is_present));
+        let is_led = self.has_confirmed_leader()
+            && (self.ends.iter()).all(|&(node, end)| !end.leads || is_live(node));
+        votes && lacks_voter && !self.is_alone() && !is_led
+    }
+
+    /// Looks for a learner with entries that no running voter has. They were never committed, or an
     /// absent voter has committed them together with the replica here, which has forgotten them.
-    pub(super) fn has_learner_ahead(&self) -> bool {
-        let of_voters = self.floor(false, |_| true).max(self.own.last);
-        self.ends.iter().any(|(_, end)| end.last > of_voters)
+    /// A voter that has reported more and is gone again then counts as missing.
+    pub(super) fn find_learner_ahead(&mut self, is_live: impl Fn(BrokerId) -> bool) {
+        let of_voters = self.floor(false, is_live).max(self.own.last);
+        let ahead = self.ends.iter().filter(|(_, end)| end.last > of_voters);
+        let learners = ahead.clone().filter(|(_, end)| !end.votes());
+        self.learner_ahead = learners.max_by_key(|(_, end)| end.last).map(|it| it.0);
+        if self.learner_ahead.is_some() {
+            let gone = ahead.filter(|(_, end)| end.votes());
+            self.missing.extend(gone.map(|it| it.0));
+        }
     }
 
     /// Whether a replica that leads has responded.
@@ -262,6 +289,52 @@ mod tests {
         }
     }
 
+    /// Each replica is on the node with its number.
+    fn survey<'a>(own: LogEnd, ends: &[&'a LogEnd]) -> Survey<'a> {
+        let node = |end: &LogEnd| BrokerId(end.replica.0.try_into().unwrap());
+        Survey {
+            group: GroupId(1),
+            partition: METADATA_PARTITION,
+            own,
+            needs_partner: false,
+            is_growing: false,
+            nodes: BTreeSet::new(),
+            missing: BTreeSet::new(),
+            damaged: Vec::new(),
+            promoted: Vec::new(),
+            ends: ends.iter().map(|&end| (node(end), end)).collect(),
+            learner_ahead: None,
+        }
+    }
+
+    #[test]
+    fn only_a_voter_that_lacks_another_voter_would_bypass_it() {
+        let [first, second, third, learner] = [1, 2, 3, 4].map(|it| end(it, 9, &[1, 2, 3]));
+        let is_live = |node| node != BrokerId(3);
+        assert!(survey(first.clone(), &[&second]).would_bypass(is_live));
+        assert!(survey(first.clone(), &[&second, &third]).would_bypass(is_live));
+        assert!(!survey(first, &[&second, &third]).would_bypass(|_| true));
+        assert!(!survey(learner, &[&second]).would_bypass(is_live));
+        assert!(!survey(end(1, 9, &[1]), &[&second]).would_bypass(is_live));
+    }
+
+    #[test]
+    fn a_voter_that_is_gone_again_is_missing_only_if_a_learner_has_more_too() {
+        let [own, lagging, gone] = [(1, 5), (2, 6), (3, 9)].map(|it| end(it.0, it.1, &[1, 2, 3]));
+        for (last, is_ahead) in [(6, false), (7, true)] {
+            let learner = end(4, last, &[1, 2, 3]);
+            let mut survey = survey(own.clone(), &[&lagging, &gone, &learner]);
+            survey.find_learner_ahead(|node| node != BrokerId(3));
+            assert_eq!(survey.learner_ahead, is_ahead.then_some(BrokerId(4)));
+            assert!(
+                survey
+                    .missing
+                    .into_iter()
+                    .eq(is_ahead.then_some(BrokerId(3)))
+            );
+        }
+    }
+
     #[test]
     fn learner_counts_only_if_a_rollback_may_have_left_it_the_only_copy() {
         // The first two are the voters as the learner and as replica 2 know them.
@@ -276,18 +349,8 @@ mod tests {
             (&[1, 2, 4], &[1, 2, 4], false, false, 58),
         ] {
             let (other, learner) = (end(2, 58, stale_voters), end(3, 73, voters));
-            let survey = Survey {
-                group: GroupId(1),
-                partition: METADATA_PARTITION,
-                own: end(1, 1, &[1, 2, 3]),
-                needs_partner: false,
-                is_growing: false,
-                nodes: BTreeSet::new(),
-                missing: BTreeSet::new(),
-                damaged: Vec::new(),
-                promoted: Vec::from_iter(is_promoted.then_some(BrokerId(3))),
-                ends: vec![(BrokerId(2), &other), (BrokerId(3), &learner)],
-            };
+            let mut survey = survey(end(1, 1, &[1, 2, 3]), &[&other, &learner]);
+            survey.promoted.extend(is_promoted.then_some(BrokerId(3)));
             let found = survey.floor(is_rolled_back, |_| true).1;
             assert_eq!(found, LogIndex(floor), "{voters:?} {stale_voters:?}");
         }

@@ -192,6 +192,23 @@ fn pass_over_restored<D: Disk>(
     Ok(())
 }
 
+/// Keeps the voters from counting as a quorum if one of them is lost, and a learner has more than the
+/// others. One of those may have been reverted since it committed these entries with the lost one.
+fn prefer_learner(partition: &PartitionImage, ends: &mut [(BrokerId, Option<LogEnd>)]) {
+    let is_member = |end: &&mut LogEnd| partition.replicas.iter().any(|it| it.id == end.replica);
+    let open = ends.iter_mut().filter_map(|(_, end)| end.as_mut());
+    let mut open = Vec::from_iter(open.filter(is_member));
+    let Some(best) = open.iter().max_by_key(|end| (end.last, end.votes())) else {
+        return;
+    };
+    let survives = |&voter| open.iter().any(|end| end.replica == voter);
+    if !best.votes() && !best.voters.iter().all(survives) {
+        for end in &mut open {
+            end.is_restrained = true;
+        }
+    }
+}
+
 /// Chooses leaders for the partitions that have no quorum among the survivors.
 fn elections<D: Disk>(
     image: &MetadataImage,
@@ -203,6 +220,7 @@ fn elections<D: Disk>(
     for (id, partition) in stored_partitions(image) {
         let ends = brokers.iter().map(|it| (it.survivor.node, it.log_end(id)));
         let mut ends: Vec<_> = ends.collect();
+        prefer_learner(partition, &mut ends);
         if let Some((_, Survival::Quorum)) = unclean::choose((id, partition), &ends) {
             continue;
         }

@@ -1,9 +1,10 @@
 //! Scripted drills, and a sample of the seeds that `cargo xtask sim --drills` runs.
 
 use thalweg_sim::{
-    Histories, Trimmed, lose_sole_voter_and_grant, recover_beside_follower_of_restored,
-    recover_restored_and_intact, restart_reverted_nodes, restore_beside_damaged_partner,
-    return_after_unproven_revert, return_folders_with_cached_record, return_with_reused_replica_id,
+    Histories, LearnerCase, Trimmed, lose_sole_voter_and_grant,
+    recover_beside_follower_of_restored, recover_restored_and_intact, restart_reverted_nodes,
+    restore_beside_damaged_partner, return_after_unproven_revert,
+    return_folders_with_cached_record, return_with_reused_replica_id, revert_beside_learner,
     revert_unsaved_sole_voter, run_drill,
 };
 
@@ -180,5 +181,18 @@ fn reverted_replicas_repeat_no_epoch_if_they_restart_before_they_vote() {
     for lacks_folders in [false, true] {
         let outcome = restart_reverted_nodes(1, lacks_folders).outcome;
         assert_eq!(outcome.violation, None, "{lacks_folders}");
+    }
+}
+
+#[test]
+fn a_learners_record_survives_the_revert_of_a_voter() {
+    for bits in 0..8 {
+        let case = LearnerCase {
+            is_of_topic: bits & 1 > 0,
+            is_cut_off: bits & 2 > 0,
+            is_voter_lost: bits & 4 > 0,
+        };
+        let outcome = revert_beside_learner(1, case).outcome;
+        assert_eq!(outcome.violation, None, "{case:?}");
     }
 }
