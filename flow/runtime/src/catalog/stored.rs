@@ -160,7 +160,7 @@ pub struct Caveats {
     pub lacks_expired_rows: bool,
     /// Whether an input has changed in a way that the job cannot follow.
     pub is_outdated: bool,
-    /// Whether the job has a plan of release 0.5.0 or earlier that subtracts doubles from a sum, or that
+    /// Whether the job has a plan of release 0.5.0 or earlier whose sums can round or overflow, or that
     /// gives an expression or a clause another meaning than PostgreSQL.
     #[serde(
         rename = "keeps_rounding_errors",

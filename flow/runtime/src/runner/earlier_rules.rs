@@ -20,6 +20,9 @@ use crate::job::Job;
 /// Only the newest row tells the types.
 const SAMPLE_RECORDS: usize = 100;
 
+/// A sum of 38 digits holds a trillion terms of this many.
+const SAFE_TERM_DIGITS: u8 = 26;
+
 const EQUALITIES: &[&str] = &["=", "<>", "IN", "IS DISTINCT FROM", "NULLIF"];
 const ORDERINGS: &[&str] = &["<", "<=", ">", ">=", "GREATEST", "LEAST"];
 /// The functions that return one of their arguments.
@@ -39,6 +42,8 @@ struct Origin {
     texts: Vec<Column>,
     /// Whether it is NULL or was cast from an integer of at most 32 bits, whose sums a double holds exactly.
     is_small_integer: bool,
+    /// The most digits that it can have before the point, if it is or was cast from an exact number.
+    digits: Option<u8>,
     /// Whether it can be NaN, or contain that.
     may_be_nan: bool,
 }
@@ -98,6 +103,9 @@ impl Use {
 pub(super) struct Hazards {
     /// Whether a double is subtracted from a running sum.
     retracts_doubles: bool,
+    /// Whether a sum can leave the range of its type. Those releases then went on with an infinity, or
+    /// with NULL and a new sum, and the job's state need not show that they did.
+    may_have_overflowed: bool,
     /// Whether it [departs from its query](Plan::departs_from_query), or can mistake NaN.
     departs: bool,
     uses: Vec<(Column, Use)>,
@@ -131,6 +139,16 @@ fn undeclared_nodes(job: &Job) -> Vec<bool> {
 
 fn origin_at(input: &[Origin], column: usize) -> Origin {
     input.get(column).cloned().unwrap_or_default()
+}
+
+/// Returns the lower of a known number of [digits](Origin::digits) and that which the type allows.
+fn digits_within(known: Option<u8>, data_type: &DataType) -> Option<u8> {
+    let of_type = match data_type {
+        DataType::Decimal(precision, scale) => Some(precision.saturating_sub(*scale)),
+        DataType::BigInt => Some(19),
+        other => other.is_integer().then_some(10),
+    };
+    known.into_iter().chain(of_type).min()
 }
 
 fn can_hold_nan(data_type: &DataType) -> bool {
@@ -181,6 +199,7 @@ impl Hazards {
                     origin.texts.clear();
                 }
                 origin.may_be_nan &= can_hold_nan(&column.data_type);
+                origin.digits = digits_within(origin.digits, &column.data_type);
             }
             origins.push(own);
         }
@@ -199,8 +218,8 @@ impl Hazards {
                 let topic = table.options.get("topic").unwrap_or_default().trim();
                 input.extend(table.columns.iter().map(|column| Origin {
                     texts: vec![(topic.to_owned(), column.name.clone())],
-                    is_small_integer: false,
                     may_be_nan: true,
+                    ..Origin::default()
                 }));
             }
             Operator::Project(exprs) => {
@@ -215,6 +234,7 @@ impl Hazards {
                     let other = std::mem::take(&mut input[at]);
                     let first = &mut input[at % node.columns.len()];
                     first.is_small_integer &= other.is_small_integer;
+                    first.digits = first.digits.zip(other.digits).map(|(a, b)| a.max(b));
                     first.may_be_nan |= other.may_be_nan;
                     first.add_texts(&other);
                 }
@@ -312,13 +332,16 @@ impl Hazards {
         if matches!(call.reducer, R::Min | R::Max) {
             self.note(&argument, &|| Use::Ordered);
         }
-        let rounds = match call.reducer {
-            R::Sum | R::Avg => !argument.is_small_integer,
-            other => matches!(other, R::VarPop | R::VarSamp | R::StddevPop | R::StddevSamp),
-        };
+        let sums = matches!(call.reducer, R::Sum | R::Avg);
+        let spreads = [R::VarPop, R::VarSamp, R::StddevPop, R::StddevSamp].contains(&call.reducer);
+        let rounds = spreads || sums && !argument.is_small_integer;
         self.retracts_doubles |= retracts && rounds && call.data_type.is_approximate();
+        let is_large = (argument.digits).is_none_or(|it| it + call.scale > SAFE_TERM_DIGITS);
+        self.may_have_overflowed |= (sums || spreads) && is_large;
         Origin {
             is_small_integer: false,
+            // A sum of sums has no more terms than one sum.
+            digits: (argument.digits).filter(|_| sums || matches!(call.reducer, R::Min | R::Max)),
             ..argument
         }
     }
@@ -335,8 +358,13 @@ impl Hazards {
         self.departs |= mistakes_nan(expr, &origins);
         let parses = name == "CAST" && arguments.iter().any(|it| it.data_type == DataType::String);
         let is_nan = matches!(expr.as_literal(), Some(Value::Double(it)) if it.is_nan());
+        let digits = match name {
+            "CAST" => origins.first().and_then(|it| it.digits),
+            _ => expr.as_literal().is_some_and(Value::is_null).then_some(0),
+        };
         let mut result = Origin {
             texts: Vec::new(),
+            digits: digits_within(digits, &expr.data_type),
             may_be_nan: can_hold_nan(&expr.data_type)
                 && (parses || is_nan || origins.iter().any(|it| it.may_be_nan)),
             is_small_integer: match name {
@@ -377,7 +405,7 @@ impl Hazards {
 
     /// Whether the results can differ at any time, whatever the source types are.
     pub(super) fn computes_otherwise(&self) -> bool {
-        self.retracts_doubles || self.departs
+        self.retracts_doubles || self.may_have_overflowed || self.departs
     }
 
     /// Whether the results can depend on the source types of its inputs.
@@ -470,6 +498,27 @@ mod tests {
             view("SELECT id, x FROM t")
         );
         assert!(!hazards(declared, "").retracts_doubles);
+    }
+
+    #[test]
+    fn only_a_sum_of_floats_or_wide_decimals_may_have_overflowed() {
+        for (result, expected) in [
+            ("sum(x)", true),
+            ("avg(x + n)", true),
+            ("sum(CAST(x AS REAL))", true),
+            ("sum(CAST(s AS DECIMAL(27, 2)))", true),
+            ("sum(CAST(n AS DECIMAL(38, 20)))", true),
+            ("sum(CAST(s AS DECIMAL(26, 2)))", false),
+            ("sum(CAST(n AS DECIMAL(38, 2)))", false),
+            ("sum(CAST(x AS BIGINT))", false),
+            ("avg(CAST(x AS BIGINT))", false),
+            ("max(x)", false),
+            ("count(x)", false),
+        ] {
+            let query = view(&format!("SELECT {result} AS a FROM t"));
+            assert!(!hazards(query.clone(), "exact").may_have_overflowed);
+            assert_eq!(hazards(query, "").may_have_overflowed, expected, "{result}");
+        }
     }
 
     #[test]

@@ -333,7 +333,7 @@ impl Chain {
             let faults = [
                 (
                     computes_otherwise,
-                    "a corrected value can stay in a sum or an average, or a part of the query has another meaning",
+                    "a sum or an average can keep a corrected value or an overflow, or a part of the query has another meaning",
                 ),
                 (
                     compares_as_text,

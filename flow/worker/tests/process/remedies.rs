@@ -207,6 +207,37 @@ fn a_result_table_is_computed_again_and_takes_a_wider_type() {
 }
 
 #[test]
+fn an_integer_that_an_inferred_double_would_round_needs_a_declared_table_or_a_cast() {
+    const HUGE: &str = r#"{"k":1,"n":100000000000000000001}"#;
+    let view = |n: &str| {
+        format!(
+            "CREATE TABLE totals WITH ('value.format' = 'json') AS
+            SELECT k, CAST(max({n}) - 100000000000000000000 AS INT) AS n FROM events WHERE {n} > 1000 GROUP BY k"
+        )
+    };
+    for is_declared in [true, false] {
+        let rig = Rig::new();
+        rig.broker
+            .produce("events", &[r#"{"k":1,"n":0.5}"#, r#"{"k":2,"n":1e20}"#]);
+        rig.workspace.write("job.sql", view("n"));
+        rig.gives("", "2=0");
+        rig.broker.produce("events", &[HUGE]);
+        rig.run("").fails_with("declare a table with a wider type");
+
+        if is_declared {
+            let columns = "k BIGINT, n DECIMAL(38, 2)";
+            let source = rig.broker.table("events", columns, EARLIEST);
+            rig.workspace.write("job.sql", source + &view("n"));
+            rig.gives("", "1=1 2=0");
+        } else {
+            let cast = view("CAST(n AS DOUBLE PRECISION)");
+            rig.workspace.write("job.sql", cast);
+            rig.gives("--reset", "1=0 2=0");
+        }
+    }
+}
+
+#[test]
 fn a_job_continues_without_the_records_that_expired_unread() {
     let rig = Rig::new().with_first_results();
     rig.broker.produce("events", &[FIRST[1], LATER]);

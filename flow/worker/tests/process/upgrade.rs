@@ -433,13 +433,18 @@ fn readers_are_told_of_a_wrong_view_of_0_5_0_until_it_is_created_again() {
         (shell.stdout(), shell.stderr().contains(NOTICE))
     };
 
-    // The stored view has an average of doubles too, but nothing is retracted from that.
+    // The stored view has an average of doubles too, but those are integers that are never retracted.
     let means = format!(
         "CREATE TABLE means AS SELECT k, avg(v) AS mean, rank() OVER (ORDER BY sum(v)) AS place
         FROM {SALES} GROUP BY k"
     );
     run(&means, "job");
     assert!(!ask("SELECT * FROM means").1);
+
+    // An overflow of this sum would have left no trace in the job's state.
+    let huge = format!("CREATE TABLE huge AS SELECT sum(v * 1e300::float8) > 0 AS b FROM {SALES}");
+    run(&huge, "job --reset");
+    assert_eq!(ask("SELECT * FROM huge"), ("b\ntrue\n".to_owned(), true));
 
     // A total with a division is missing until a row reaches it.
     let halves =
