@@ -12,8 +12,8 @@ use thalweg_wire::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
 use thalweg_wire::messages::{
-    DeleteRecordsRequest, DeleteTopicsRequest, FetchRequest, OffsetForLeaderEpochRequest,
-    ProduceRequest,
+    DeleteRecordsRequest, DeleteTopicsRequest, FetchRequest, FetchResponse,
+    OffsetForLeaderEpochRequest, ProduceRequest,
 };
 
 use crate::harness::{
@@ -213,6 +213,35 @@ fn fetch_with(client: &mut Client, topic: &str, bytes_min: i32, bytes_max: i32) 
     let response = response.expect("a fetch does not wait while records are available");
     let records = &response.responses[0].partitions[0].records;
     records.as_ref().map_or(0, Bytes::len)
+}
+
+#[test]
+fn a_fetch_with_an_unknown_topic_waits_only_if_it_has_other_partitions() {
+    let dir = TempDir::new().unwrap();
+    let broker = Broker::start(dir.path());
+    let (mut producer, mut consumer) = (broker.connect(), broker.connect());
+    producer.create_topic("kept").unwrap();
+    let records = batch(&[vec![7]], None);
+    assert_eq!(producer.produce("kept", 0, records.clone()).unwrap().0, 0);
+    let alone = FetchRequest {
+        max_wait_ms: 600_000,
+        ..fetch_request("gone", 0, 0)
+    };
+    let mut mixed = alone.clone();
+    mixed.topics.extend(fetch_request("kept", 0, 1).topics);
+    let found = |response: FetchResponse| {
+        let partitions = response.responses.into_iter().flat_map(|it| it.partitions);
+        Vec::from_iter(partitions.map(|it| (it.error_code, it.records.map_or(0, |it| it.len()))))
+    };
+
+    consumer.send(&mixed, 11).unwrap();
+    assert_eq!(
+        found(producer.call(&alone, 11).unwrap()),
+        [(UNKNOWN_TOPIC, 0)]
+    );
+    assert_eq!(producer.produce("kept", 0, records.clone()).unwrap().0, 0);
+    let response = consumer.receive_response::<FetchRequest>(11).unwrap();
+    assert_eq!(found(response), [(UNKNOWN_TOPIC, 0), (0, records.len())]);
 }
 
 #[test]

@@ -11,7 +11,7 @@
 //! - 11: a client that names its rack is redirected to a replica there if `replica.selector.class`
 //!   enables it, and followers serve any client that names a rack (KIP-392).
 //! - 12: `last_fetched_epoch` detects log divergence (KIP-595).
-//! - 13: topic ids.
+//! - 13: topic ids. A session that changes between names and ids is refused.
 //! - 16: current leader hints (KIP-951).
 //!
 //! The HTTP API requests zero bytes to wait for records without receiving them.
@@ -219,7 +219,7 @@ impl Fetch {
         let enough = bytes >= self.bytes_min
             || found.iter().any(PartitionRead::cannot_wait)
             || self.kafka.clock.tick() >= self.deadline_of(&found)
-            || (found.iter().all(PartitionRead::is_denied)
+            || (found.iter().all(PartitionRead::is_refused)
                 && self.idle.as_ref().is_none_or(IdlePartitions::is_empty));
         let awaited = found.iter().filter_map(|found| found.download);
         if enough {

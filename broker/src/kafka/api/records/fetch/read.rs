@@ -163,16 +163,23 @@ impl PartitionRead {
         self.partition.preferred_read_replica.is_some()
     }
 
-    /// Whether authorization denied the read. An immediate response would make the client retry in
-    /// a tight loop.
-    pub(super) fn is_denied(&self) -> bool {
-        self.partition.error_code == ErrorCode::TopicAuthorizationFailed.code()
+    /// Whether the partition is unknown, or authorization denied the read. As in Kafka, the fetch
+    /// still waits for the other partitions, because the client would retry in a tight loop.
+    pub(super) fn is_refused(&self) -> bool {
+        let codes = [
+            ErrorCode::TopicAuthorizationFailed,
+            ErrorCode::UnknownTopicId,
+            ErrorCode::UnknownTopicOrPartition,
+        ];
+        codes
+            .iter()
+            .any(|it| it.code() == self.partition.error_code)
     }
 
     /// Whether the response must be sent immediately. If more records are already readable, waiting
     /// gains nothing: whole batches rarely fill a response exactly to the requested size.
     pub(super) fn cannot_wait(&self) -> bool {
-        (self.partition.error_code != 0 && !self.is_denied())
+        (self.partition.error_code != 0 && !self.is_refused())
             || self.partition.diverging_epoch.is_some()
             || self.has_preferred_replica()
             || self.has_more

@@ -69,22 +69,6 @@ pub(super) fn take_partitions(request: &mut FetchRequest) -> Vec<RequestedPartit
 
 /// Applies what an incremental fetch adds, changes and forgets.
 pub(super) fn update(requested: &mut Vec<RequestedPartition>, request: &mut FetchRequest) {
-    let forgotten = std::mem::take(&mut request.forgotten_topics_data);
-    let forgotten = forgotten.iter().flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions.map(|&partition| (topic.topic_id, topic.topic.as_str(), partition))
-    });
-    let forgotten: BTreeSet<_> = forgotten.collect();
-    if !forgotten.is_empty() {
-        requested.retain(|known| {
-            !forgotten.contains(&(
-                known.topic.id,
-                known.topic.name.as_str(),
-                known.partition.partition,
-            ))
-        });
-    }
-
     // If a partition is listed twice, the last entry wins.
     let mut updates: Vec<(usize, RequestedPartition)> =
         take_partitions(request).into_iter().enumerate().collect();
@@ -104,4 +88,20 @@ pub(super) fn update(requested: &mut Vec<RequestedPartition>, request: &mut Fetc
     updates.retain(|_| are_known.next() == Some(false));
     updates.sort_by_key(|(index, _)| *index);
     requested.extend(updates.into_iter().map(|(_, new)| new));
+
+    let forgotten = std::mem::take(&mut request.forgotten_topics_data);
+    let forgotten = forgotten.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(|&partition| (topic.topic_id, topic.topic.as_str(), partition))
+    });
+    let forgotten: BTreeSet<_> = forgotten.collect();
+    if !forgotten.is_empty() {
+        requested.retain(|known| {
+            !forgotten.contains(&(
+                known.topic.id,
+                known.topic.name.as_str(),
+                known.partition.partition,
+            ))
+        });
+    }
 }

@@ -15,6 +15,8 @@ struct Session {
     /// The principal that created the session; no other may use it.
     owner: Rc<str>,
     next_epoch: i32,
+    /// Whether its topics are named by their ids. Java's consumer uses names while a topic has no id.
+    has_topic_ids: bool,
     requested: Vec<RequestedPartition>,
     idle: Option<IdlePartitions>,
     last_used: Tick,
@@ -75,6 +77,7 @@ impl Sessions {
         principal: &Rc<str>,
     ) -> Result<FetchContext, ErrorCode> {
         let (id, epoch) = (request.session_id, request.session_epoch);
+        let has_topic_ids = version >= 13;
         if version < 7 || (id == 0 && epoch == -1) {
             return Ok(FetchContext {
                 kind: FetchKind::Sessionless,
@@ -94,7 +97,7 @@ impl Sessions {
             }
             let requested = take_partitions(request);
             let kind = if epoch == 0 {
-                self.create(now, sessions_max, principal)
+                self.create(now, sessions_max, principal, has_topic_ids)
             } else {
                 FetchKind::Sessionless
             };
@@ -112,6 +115,9 @@ impl Sessions {
             .ok_or(ErrorCode::FetchSessionIdNotFound)?;
         if session.next_epoch != epoch || session.in_flight {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
+        }
+        if session.has_topic_ids != has_topic_ids {
+            return Err(ErrorCode::FetchSessionTopicIdError);
         }
 
         session.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
@@ -142,7 +148,13 @@ impl Sessions {
         }
     }
 
-    fn create(&mut self, now: Tick, sessions_max: usize, owner: &Rc<str>) -> FetchKind {
+    fn create(
+        &mut self,
+        now: Tick,
+        sessions_max: usize,
+        owner: &Rc<str>,
+        has_topic_ids: bool,
+    ) -> FetchKind {
         if self.sessions.len() >= sessions_max {
             let idle = self
                 .sessions
@@ -171,6 +183,7 @@ impl Sessions {
         let session = Session {
             owner: Rc::clone(owner),
             next_epoch: 1,
+            has_topic_ids,
             requested: Vec::new(),
             idle: None,
             last_used: now,
@@ -320,6 +333,22 @@ mod tests {
         assert_eq!(open(id, 2), Some(ErrorCode::InvalidFetchSessionEpoch));
         assert_eq!(open(id, -1), None);
         assert_eq!(open(id, 1), Some(ErrorCode::FetchSessionIdNotFound));
+    }
+
+    #[test]
+    fn a_session_cannot_change_between_topic_names_and_ids() {
+        let refused = Some(ErrorCode::FetchSessionTopicIdError);
+        for (first, second, expected) in [(12, 13, refused), (17, 12, refused), (11, 12, None)] {
+            let (mut sessions, owner) = (Sessions::default(), Rc::from(""));
+            let mut full = request(0, 0, &[(0, 5)]);
+            let context = sessions
+                .open(&mut full, first, Tick(0), SESSIONS_MAX, &owner)
+                .unwrap();
+            let mut next = request(context.kind.id(), 1, &[]);
+            sessions.close(context, Tick(0));
+            let opened = sessions.open(&mut next, second, Tick(0), SESSIONS_MAX, &owner);
+            assert_eq!(opened.err(), expected, "{first} {second}");
+        }
     }
 
     #[test]

@@ -64,7 +64,7 @@ impl Fetch {
             let enough = bytes + view_bytes >= self.bytes_min
                 || !may_wait
                 || readers.iter().any(|(_, reader)| reader.is_full())
-                || found.iter().all(PartitionRead::is_denied)
+                || found.iter().all(PartitionRead::is_refused)
                 || !failed.is_empty()
                 || found.iter().any(PartitionRead::cannot_wait)
                 || self.kafka.clock.tick() >= self.deadline;
