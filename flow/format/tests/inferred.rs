@@ -133,6 +133,15 @@ fn strict_json_keeps_the_digits_and_the_other_members_of_an_unusual_record() {
         (Double, HUGE, None, "String"),
         (Double, "100000000000000000000", Some(1e20.into()), "Number"),
         (Double, "1e999", Some(f64::INFINITY.into()), "Number"),
+        (
+            Double,
+            "-Infinity",
+            Some(f64::NEG_INFINITY.into()),
+            "Number",
+        ),
+        (Double, "Infinity", Some(f64::INFINITY.into()), "Number"),
+        (BigInt, "NaN", None, "Number"),
+        (Text, "[NaN,-Infinity]", text("[NaN,-Infinity]"), "Array"),
         (BigInt, "-0", Some(Value::Int(0)), "Number(0)"),
         (BigInt, HUGE, None, "String"),
     ];

@@ -69,6 +69,11 @@ pub trait Catalog: Send + Sync {
     async fn notices(&self) -> BTreeSet<String> {
         BTreeSet::new()
     }
+    /// Whether one of the tables that a query has opened [has new types](Table::has_new_types).
+    #[doc(hidden)]
+    fn has_new_types(&self) -> bool {
+        false
+    }
     /// Returns the listed tables that a query defines.
     #[doc(hidden)]
     async fn views(&self) -> BTreeMap<TableName, ViewText> {
@@ -88,6 +93,11 @@ pub trait Table: Send + Sync {
     /// Indexes of the columns of its primary key.
     fn primary_key(&self) -> &[usize] {
         &[]
+    }
+    /// Whether its scans have shown that other types fit it better. Their rows are still valid.
+    #[doc(hidden)]
+    fn has_new_types(&self) -> bool {
+        false
     }
     /// Why it may be used only with the name of its schema.
     fn ambiguity(&self) -> Option<&str> {

@@ -194,12 +194,16 @@ impl Engine {
             let mut batches = self.run(plan, zone, types).await?;
             let schema = batches.schema();
             let all = match batches.try_next().await.map_err(Error::from) {
-                Ok(Some(first)) => stream::iter([Ok(first)]).chain(batches).boxed(),
-                Ok(None) => stream::empty().boxed(),
-                Err(error) if error.code == code::RETRY && retries < RETRIES_MAX => {
+                first
+                    if retries < RETRIES_MAX
+                        && (attempt.catalog.has_new_types()
+                            || first.as_ref().is_err_and(|it| it.code == code::RETRY)) =>
+                {
                     retries += 1;
                     continue;
                 }
+                Ok(Some(first)) => stream::iter([Ok(first)]).chain(batches).boxed(),
+                Ok(None) => stream::empty().boxed(),
                 Err(error) => return Err(error),
             };
             return Ok(Box::pin(RecordBatchStreamAdapter::new(schema, all)));

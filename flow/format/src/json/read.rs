@@ -217,6 +217,7 @@ impl Decode for Reader {
             text: text_of(record)?,
             at: 0,
             allows_controls: !self.settings.is_strict,
+            allows_non_finite: false,
         };
         let mut pass = Pass {
             settings: &self.settings,

@@ -16,6 +16,8 @@ pub struct Scanner<'a> {
     pub(super) at: usize,
     /// Whether a string may have control characters that are not escaped, as it may in Flink.
     pub(super) allows_controls: bool,
+    /// Whether `NaN`, `Infinity` and `-Infinity` are numbers, as Python writes them.
+    pub(super) allows_non_finite: bool,
 }
 
 /// `"name":`, prepared so that a short one is recognized with one comparison.
@@ -129,6 +131,7 @@ impl<'a> Scanner<'a> {
             text,
             at: 0,
             allows_controls: false,
+            allows_non_finite: false,
         }
     }
 
@@ -301,6 +304,10 @@ impl<'a> Scanner<'a> {
             b't' => self.literal(b"true")?,
             b'f' => self.literal(b"false")?,
             b'n' => self.literal(b"null")?,
+            _ if self.allows_non_finite
+                && ["NaN", "Infinity", "-Infinity"]
+                    .iter()
+                    .any(|it| self.literal(it.as_bytes()).is_some()) => {}
             _ => {
                 self.literal(b"-");
                 self.literal(b"0").or_else(|| self.digits())?;

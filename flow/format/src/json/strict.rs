@@ -82,9 +82,17 @@ pub fn parse_record(record: &[u8]) -> Json {
 /// integer that no column of numbers holds, such as 100000000000000000001, is a string.
 #[doc(hidden)]
 pub fn outline(record: &[u8]) -> Json {
-    let mut scanner = Scanner::strict(text_of(record).unwrap_or_default());
+    let mut scanner = scanner_of(text_of(record).unwrap_or_default());
     let json = outline_at(&mut scanner, 0).filter(|_| scanner.peek().is_none());
     json.unwrap_or_default()
+}
+
+/// Also reads the numbers that are not finite, so that they do not cost a record its other values.
+fn scanner_of(text: &str) -> Scanner<'_> {
+    Scanner {
+        allows_non_finite: true,
+        ..Scanner::strict(text)
+    }
 }
 
 fn outline_at(scanner: &mut Scanner<'_>, depth: usize) -> Option<Json> {
@@ -112,7 +120,8 @@ fn outline_at(scanner: &mut Scanner<'_>, depth: usize) -> Option<Json> {
             text => match (text.parse::<i64>(), text.parse::<u64>(), double_of(text)) {
                 (Ok(integer), ..) => integer.into(),
                 (_, Ok(integer), _) => integer.into(),
-                (.., Some(double)) => double.clamp(f64::MIN, f64::MAX).into(),
+                (.., Some(double)) if double.is_finite() => double.into(),
+                (.., Some(_)) => f64::MAX.into(),
                 (.., None) => text.into(),
             },
         },
@@ -122,7 +131,8 @@ fn outline_at(scanner: &mut Scanner<'_>, depth: usize) -> Option<Json> {
 /// As [`as_double`], for the text of a JSON value.
 fn double_of(json: &str) -> Option<f64> {
     let number: f64 = json.parse().ok()?;
-    let is_exact = json.contains(['.', 'e', 'E']) || number.abs() < EXACT_INTEGER_MAX;
+    let is_integer = json.bytes().all(|it| it == b'-' || it.is_ascii_digit());
+    let is_exact = !is_integer || number.abs() < EXACT_INTEGER_MAX;
     (is_exact || number.to_string() == json).then_some(number)
 }
 
@@ -159,14 +169,14 @@ impl Decode for StrictReader {
 
 /// Returns the text without the white space around it, if it is one JSON value.
 fn only_value(text: &str) -> Option<&str> {
-    let mut scanner = Scanner::strict(text);
+    let mut scanner = scanner_of(text);
     scanner.value_text().filter(|_| scanner.peek().is_none())
 }
 
 /// Returns the names and the texts of the members of a valid object, or the elements of an array.
 fn parts(json: &str) -> Vec<(Cow<'_, str>, &str)> {
     let (mut parts, is_object) = (Vec::new(), json.starts_with('{'));
-    Scanner::strict(json).members(if is_object { b'}' } else { b']' }, |scanner| {
+    scanner_of(json).members(if is_object { b'}' } else { b']' }, |scanner| {
         let name = match is_object {
             true => scanner.name()?,
             false => Cow::default(),
@@ -189,7 +199,7 @@ fn members(object: &str, fields: &[Field], need: &Need) -> Result<Vec<Value>, Re
 /// Prints a valid value. Jobs have such texts in their state, so they are those of `serde_json`
 /// unless that refuses the value, or rounds an integer beyond 64 bits.
 fn printed(json: &str) -> Option<String> {
-    let (mut scanner, mut has_huge_integer) = (Scanner::strict(json), false);
+    let (mut scanner, mut has_huge_integer) = (scanner_of(json), false);
     while let Some(byte) = scanner.peek() {
         match byte {
             b'"' => drop(scanner.string()?),
@@ -204,7 +214,7 @@ fn printed(json: &str) -> Option<String> {
     }
     match serde_json::from_str::<Json>(json) {
         Ok(value) if !has_huge_integer => Some(value.to_string()),
-        _ => compact(&mut Scanner::strict(json)),
+        _ => compact(&mut scanner_of(json)),
     }
 }
 
@@ -213,7 +223,7 @@ fn convert(json: &str, data_type: &DataType, need: &Need) -> Result<Value, Recor
     let whole = |number: f64| {
         (number.fract() == 0.0 && number.abs() < EXACT_INTEGER_MAX).then_some(number as i64)
     };
-    let mut scanner = Scanner::strict(json);
+    let mut scanner = scanner_of(json);
     let value = match (data_type, scanner.peek()) {
         _ if json == "null" || !need.any() => Some(Value::Null),
         (DataType::String, Some(b'"')) => scanner.string().map(Value::string),

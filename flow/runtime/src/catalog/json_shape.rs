@@ -21,6 +21,15 @@ enum Shape {
     Object(Vec<(String, Shape)>),
 }
 
+/// A field that has had only NULLs, so that its type STRING is a guess.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UntypedField {
+    /// Its name, as in `order.refund`.
+    pub name: String,
+    /// The position of its column, and then its position in each row around it.
+    pub path: Vec<usize>,
+}
+
 /// The fields of the JSON objects in a topic.
 #[derive(Default)]
 pub(super) struct JsonShape {
@@ -41,9 +50,39 @@ impl JsonShape {
             _ => Vec::new(),
         }
     }
+
+    pub(super) fn untyped(&self) -> Vec<UntypedField> {
+        let mut found = self.root.untyped();
+        found.retain(|it| !it.path.is_empty());
+        found
+    }
 }
 
 impl Shape {
+    fn untyped(&self) -> Vec<UntypedField> {
+        match self {
+            Self::Unknown => vec![UntypedField {
+                name: String::new(),
+                path: Vec::new(),
+            }],
+            Self::Array(element) => element.untyped(),
+            Self::Object(fields) => {
+                let mut found = Vec::new();
+                for (at, (name, shape)) in fields.iter().enumerate() {
+                    found.extend(shape.untyped().into_iter().map(|inner| UntypedField {
+                        name: match inner.path.is_empty() {
+                            true => name.clone(),
+                            false => format!("{name}.{}", inner.name),
+                        },
+                        path: [vec![at], inner.path].concat(),
+                    }));
+                }
+                found
+            }
+            Self::Scalar(_) | Self::LargeInteger => Vec::new(),
+        }
+    }
+
     fn learn(&mut self, value: &Json, depth: usize, field_count: &mut usize) {
         use DataType::{BigInt, Boolean, Double};
         if matches!(self, Self::Unknown) && depth < DEPTH_MAX {

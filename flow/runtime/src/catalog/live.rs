@@ -42,6 +42,8 @@ pub(crate) struct Current {
     pub(crate) watermark: Option<String>,
     /// Whether its writer has named its types. Otherwise they are inferred from records or schemas.
     pub(crate) is_declared: bool,
+    /// The names of the fields that are text only because they have had no value.
+    pub(crate) untyped: Box<[String]>,
 }
 
 impl Current {
@@ -185,6 +187,25 @@ impl LiveCatalog {
         }
     }
 
+    /// Returns the declaration of a table or a view for a new job, and shows a table to `inspect`.
+    pub(super) fn declaration(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+        access: Access,
+        inspect: impl FnOnce(&Current),
+    ) -> Result<Option<String>, String> {
+        let found = self.find(schema, name, access, Sampling::First);
+        let found = found.map_err(|cause| format!("table `{name}`: {cause}"))?;
+        Ok(found.map(|found| match found {
+            Found::Table(table) => {
+                inspect(&table);
+                table.declaration()
+            }
+            Found::View(text) => text,
+        }))
+    }
+
     fn job_table(&self, entry: &JobTableEntry, access: Access) -> Result<Current> {
         let topic = entry.published.topic().unwrap_or_default();
         if is_internal(topic) && !flow_dataflow::is_state_topic(topic) {
@@ -205,6 +226,7 @@ impl LiveCatalog {
             source_types: entry.published.source_types.clone(),
             watermark: entry.watermark.clone(),
             is_declared: true,
+            untyped: Box::default(),
         })
     }
 
@@ -237,12 +259,18 @@ impl LiveCatalog {
                 source_types: definition.source_types,
                 watermark: None,
                 is_declared: lock(&sample).newest.is_captured(),
+                untyped: definition
+                    .untyped_in_rows
+                    .into_iter()
+                    .map(|it| it.name)
+                    .collect(),
             })),
             None => Ok(Some(Current {
                 table: definition.table,
                 source_types: BTreeMap::new(),
                 watermark: None,
                 is_declared: false,
+                untyped: definition.untyped.into_iter().map(|it| it.name).collect(),
             })),
         }
     }
@@ -263,13 +291,7 @@ impl Catalog for LiveCatalog {
         name: &str,
         access: Access,
     ) -> Result<Option<String>, String> {
-        let found = self.find(schema, name, access, Sampling::First).map(|it| {
-            it.map(|found| match found {
-                Found::Table(table) => table.declaration(),
-                Found::View(text) => text,
-            })
-        });
-        found.map_err(|cause| format!("table `{name}`: {cause}"))
+        self.declaration(schema, name, access, |_| {})
     }
 
     fn iceberg_table(&self, options: &Options) -> Result<Option<String>, String> {

@@ -15,6 +15,8 @@ const REGISTRY: &str = "registry";
 pub(super) const RULES: &str = "rules";
 pub(super) const EXACT: &str = "exact";
 const PADDING: &str = "padding";
+/// Before a topic and its question, the entry whose lines name the fields that are text for lack of values.
+const UNTYPED: &str = "untyped ";
 
 /// Returns the key under which a job stores the definition of a table.
 pub(super) fn question(schema: Option<&str>, name: &str, access: Access) -> String {
@@ -95,6 +97,17 @@ impl PinnedCatalog {
         lock(&self.used).clone()
     }
 
+    /// Returns each topic with each field that had only NULLs when the job got these definitions.
+    pub(crate) fn untyped(definitions: &Definitions) -> Vec<(String, String)> {
+        let mut found = Vec::new();
+        for (key, names) in definitions {
+            if let Some((topic, _)) = key.strip_prefix(UNTYPED).and_then(|it| it.split_once(' ')) {
+                found.extend(names.lines().map(|it| (topic.to_owned(), it.to_owned())));
+            }
+        }
+        found
+    }
+
     pub(crate) fn lacks_cluster(&self) -> bool {
         *lock(&self.lacks_cluster)
     }
@@ -167,7 +180,15 @@ impl Catalog for PinnedCatalog {
             return Ok(None);
         }
         let padding = self.stored.get_key_value(&format!("{PADDING} {question}"));
-        let mut answer = self.answer(question, |live| live.table(schema, name, access))?;
+        let key = format!("{UNTYPED}{name} {question}");
+        let stored = self.stored.get(&key).cloned();
+        lock(&self.used).extend(stored.map(|names| (key.clone(), names)));
+        let note = |table: &Current| {
+            let names = Some(table.untyped.join("\n")).filter(|it| !it.is_empty());
+            lock(&self.used).extend(names.map(|it| (key, it)));
+        };
+        let ask = |live: &LiveCatalog| live.declaration(schema, name, access, note);
+        let mut answer = self.answer(question, ask)?;
         if let (Some(text), Some((key, options))) = (&mut answer, padding)
             && text.ends_with(')')
         {

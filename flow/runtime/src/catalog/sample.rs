@@ -12,6 +12,8 @@ use flow_state::{Error, Result, clock};
 use futures::TryStreamExt;
 use thalweg_client::{Fetched, OffsetAt};
 
+#[doc(hidden)]
+pub use super::json_shape::UntypedField;
 use super::json_shape::{JsonShape, as_columns};
 use super::lock;
 use super::records::{Extent, Records};
@@ -215,6 +217,12 @@ impl Sample {
             }
             Ok::<_, Error>(())
         })
+    }
+
+    /// Returns those of [`Self::json_fields`], at any depth, that have had only NULLs.
+    #[doc(hidden)]
+    pub fn untyped_fields(&self) -> Vec<UntypedField> {
+        self.shape.untyped()
     }
 
     /// Returns the fields of the values that are JSON objects.

@@ -14,7 +14,7 @@ use flow_sql::{KEY_COLUMN, ROW_PER_RECORD};
 use flow_state::Result;
 use flow_state::cluster::ClusterConfig;
 
-use super::json_shape::as_columns;
+use super::json_shape::{UntypedField, as_columns};
 use super::lock;
 use super::sample::{Framing, Sample};
 
@@ -44,6 +44,12 @@ pub struct TopicDefinition {
     pub value_width: usize,
     /// Whether those were inferred from JSON, and not from a schema.
     pub is_sampled: bool,
+    /// Those of them, at any depth, that have had only NULLs.
+    #[doc(hidden)]
+    pub untyped: Vec<UntypedField>,
+    /// Such fields of `typed`, if its types are inferred too.
+    #[doc(hidden)]
+    pub untyped_in_rows: Vec<UntypedField>,
     /// Why its name alone must not stand for it.
     pub ambiguity: Option<String>,
     /// Why a job that inserts into the topic has to declare it.
@@ -94,12 +100,13 @@ impl TopicDefinition {
         cluster: &ClusterConfig,
         readable: Option<&BTreeSet<String>>,
     ) -> Result<Self> {
-        let (mut keys, mut values, json_fields) = {
+        let (mut keys, mut values, json_fields, mut untyped) = {
             let sample = lock(sample);
             (
                 sample.keys.clone(),
                 sample.values.clone(),
                 sample.json_fields(),
+                sample.untyped_fields(),
             )
         };
         let registry = Arc::new(registry::of_process(cluster, readable)?);
@@ -167,6 +174,20 @@ impl TopicDefinition {
                 .map(|it| sample.newest.source_types(&table, it));
             (typed, types.unwrap_or_default())
         };
+        untyped.retain(|_| value.is_none());
+        let is_inferred = !lock(sample).newest.is_captured();
+        let in_rows = |it: &UntypedField| {
+            let name = it.name.strip_prefix("after.")?.to_owned();
+            let path = it.path[1..].to_vec();
+            let column = typed
+                .as_ref()
+                .filter(|_| is_inferred)?
+                .columns
+                .get(*path.first()?)?;
+            name.starts_with(&column.name)
+                .then_some(UntypedField { name, path })
+        };
+        let untyped_in_rows = untyped.iter().filter_map(in_rows).collect();
         let ambiguity = lock(sample).has_changes.then(|| {
             format!(
                 "topic '{topic}' holds the changes of a table, but the brokers do not have its definition; without that, you need \
@@ -179,6 +200,8 @@ impl TopicDefinition {
             source_types,
             value_width,
             is_sampled: value.is_none(),
+            untyped_in_rows,
+            untyped,
             ambiguity,
             unwritable,
         })

@@ -170,13 +170,28 @@ fn mistakes_nan(expr: &Expr, operands: &[Origin]) -> bool {
     meets_nan && !function.is_standard()
 }
 
+/// Returns the first of these columns of topics that a job of any release sorts or compares as text.
+pub(crate) fn ordered_as_text(job: &Job, columns: Vec<Column>) -> Option<Column> {
+    let uses = (!columns.is_empty()).then(|| Hazards::in_plan_of(job).uses)?;
+    // The sort keys of an aggregate are packed into a row with its arguments.
+    let orders =
+        |how: &Use| matches!(how, Use::Ordered) || matches!(how, Use::Passed(it) if it == "PACKED");
+    let is_ordered = |column: &Column| uses.iter().any(|it| it.0 == *column && orders(&it.1));
+    columns.into_iter().find(is_ordered)
+}
+
 impl Hazards {
     /// Finds none in a job of a later release, or in statements with Flink's semantics.
     pub(super) fn of(job: &Job) -> Self {
-        let (mut hazards, definitions) = (Self::default(), job.definitions());
+        let definitions = job.definitions();
         if definitions.is_empty() || PinnedCatalog::new(definitions.clone()).has_exact_rules() {
-            return hazards;
+            return Self::default();
         }
+        Self::in_plan_of(job)
+    }
+
+    fn in_plan_of(job: &Job) -> Self {
+        let (mut hazards, definitions) = (Self::default(), job.definitions());
         hazards.departs = job.plan.departs_from_query();
         let prefix = format!("read {TYPED_SCHEMA}/");
         for question in definitions.keys() {
@@ -195,7 +210,10 @@ impl Hazards {
             };
             own.resize(node.columns.len(), unknown);
             for (origin, column) in own.iter_mut().zip(&node.columns) {
-                if !matches!(column.data_type, DataType::String | DataType::Array(_)) {
+                if !matches!(
+                    column.data_type,
+                    DataType::String | DataType::Array(_) | DataType::Row(_)
+                ) {
                     origin.texts.clear();
                 }
                 origin.may_be_nan &= can_hold_nan(&column.data_type);
@@ -227,7 +245,12 @@ impl Hazards {
             }
             Operator::Filter(expr) | Operator::Unnest(expr, _) => {
                 let origin = self.evaluate(expr, &input);
-                input.push(origin);
+                match &expr.data_type {
+                    DataType::Array(element) if let DataType::Row(fields) = &**element => {
+                        input.extend(fields.iter().map(|it| origin.of_field(&it.name)));
+                    }
+                    _ => input.push(origin),
+                }
             }
             Operator::Union => {
                 for at in node.columns.len()..input.len() {
@@ -336,7 +359,9 @@ impl Hazards {
         let spreads = [R::VarPop, R::VarSamp, R::StddevPop, R::StddevSamp].contains(&call.reducer);
         let rounds = spreads || sums && !argument.is_small_integer;
         self.retracts_doubles |= retracts && rounds && call.data_type.is_approximate();
-        let is_large = (argument.digits).is_none_or(|it| it + call.scale > SAFE_TERM_DIGITS);
+        let is_large = argument.digits.is_none_or(|it| {
+            call.data_type != DataType::Double && it.saturating_add(call.scale) > SAFE_TERM_DIGITS
+        });
         self.may_have_overflowed |= (sums || spreads) && is_large;
         Origin {
             is_small_integer: false,
@@ -358,8 +383,12 @@ impl Hazards {
         self.departs |= mistakes_nan(expr, &origins);
         let parses = name == "CAST" && arguments.iter().any(|it| it.data_type == DataType::String);
         let is_nan = matches!(expr.as_literal(), Some(Value::Double(it)) if it.is_nan());
+        let of_operands = (origins.iter().zip(arguments))
+            .filter(|it| it.1.data_type != DataType::Boolean)
+            .try_fold(0, |most: u8, it| Some(most.max(it.0.digits?)));
         let digits = match name {
-            "CAST" => origins.first().and_then(|it| it.digits),
+            "CAST" | "CASE" | "COALESCE" => of_operands,
+            "+" | "-" => of_operands.map(|it| it.saturating_add(1)),
             _ => expr.as_literal().is_some_and(Value::is_null).then_some(0),
         };
         let mut result = Origin {
@@ -372,6 +401,11 @@ impl Hazards {
                 _ => expr.as_literal().is_some_and(Value::is_null),
             },
         };
+        if let (ExprKind::Field(row, at), [origin]) = (&expr.kind, &origins[..])
+            && let DataType::Row(fields) = &row.data_type
+        {
+            result.texts = origin.of_field(&fields[*at].name).texts;
+        }
         let (orders, chooses) = (ORDERINGS.contains(&name), CHOICES.contains(&name));
         for (at, origin) in origins.iter().enumerate() {
             if origin.texts.is_empty() {
@@ -439,6 +473,15 @@ impl Hazards {
 }
 
 impl Origin {
+    fn of_field(&self, field: &str) -> Self {
+        let within = |(topic, name): &Column| (topic.clone(), format!("{name}.{field}"));
+        Self {
+            texts: self.texts.iter().map(within).collect(),
+            may_be_nan: self.may_be_nan,
+            ..Self::default()
+        }
+    }
+
     fn add_texts(&mut self, other: &Self) {
         for column in &other.texts {
             if !self.texts.contains(column) {
@@ -509,7 +552,8 @@ mod tests {
             ("sum(CAST(s AS DECIMAL(27, 2)))", true),
             ("sum(CAST(n AS DECIMAL(38, 20)))", true),
             ("sum(CAST(s AS DECIMAL(26, 2)))", false),
-            ("sum(CAST(n AS DECIMAL(38, 2)))", false),
+            ("sum(coalesce(CAST(s AS DECIMAL(12, 2)), 0) - n)", false),
+            ("avg(CAST(s AS DECIMAL(38, 2)))", false),
             ("sum(CAST(x AS BIGINT))", false),
             ("avg(CAST(x AS BIGINT))", false),
             ("max(x)", false),

@@ -65,6 +65,7 @@ use claimant::Claimant;
 use committer::Committer;
 use draft::Setting;
 use earlier_rules::Hazards;
+pub(crate) use earlier_rules::ordered_as_text;
 use frontier::lower_watermarks;
 use outputs::open_sinks;
 use pipeline::Pipeline;

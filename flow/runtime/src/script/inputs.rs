@@ -127,6 +127,7 @@ fn redeclared(
         .map(place)
         .collect::<Option<_>>()?;
     let new = Current {
+        untyped: Box::default(),
         table,
         source_types: now.source_types.clone(),
         watermark: now.watermark.clone(),
@@ -229,6 +230,7 @@ impl Script {
                 source_types: published.source_types,
                 watermark: None,
                 is_declared: true,
+                untyped: Box::default(),
             }))
         })
     }
@@ -311,6 +313,7 @@ mod tests {
                 source_types: std::collections::BTreeMap::new(),
                 watermark: None,
                 is_declared: true,
+                untyped: Box::default(),
             };
             now.table.columns[0].data_type = data_type;
             let text = redeclared(&plan.sources[0], "", &now, false, keeps_width);

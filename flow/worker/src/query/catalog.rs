@@ -558,6 +558,12 @@ impl Catalog for QueryCatalog {
         opened.get_or_try_init(open).await.cloned()
     }
 
+    fn has_new_types(&self) -> bool {
+        let found = lock(&self.found);
+        let mut opened = found.values().filter_map(|it| it.0.opened.get());
+        opened.any(|it| it.has_new_types())
+    }
+
     async fn notices(&self) -> BTreeSet<String> {
         let (rights, mut notices) = (self.rights.as_deref(), BTreeSet::new());
         let tables = lock(&self.found).clone();

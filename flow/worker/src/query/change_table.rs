@@ -19,6 +19,7 @@ use super::job_table::{ORIGIN, add_record_columns, can_continue, scan_snapshot};
 use super::outdated::{check_lost_key, check_outdated_rows};
 use super::reading::{ATTEMPTS_MAX, End, Reading};
 use super::row_store::{LazyStore, Merge, RowSet, RowStore, Snapshot};
+use super::topic_table::Untyped;
 
 /// The copy that the queries of one topic share.
 pub(super) type SharedCopy = Arc<Mutex<Option<LocalCopy>>>;
@@ -104,8 +105,15 @@ impl LocalCopy {
     }
 
     /// Applies the next records of a partition. Returns a `TRUNCATE` that concerns other partitions too.
-    fn apply(&mut self, chunk: &Fetched, store: &Arc<RowStore>) -> Result<Option<Truncation>> {
+    fn apply(
+        &mut self,
+        chunk: &Fetched,
+        table: &ChangeTable,
+        store: &Arc<RowStore>,
+    ) -> Result<Option<Truncation>> {
         let (mut changes, index) = (self.reader.read(chunk)?, chunk.partition.partition);
+        let rows = changes.rows.iter().map(|it| &it.values[..]);
+        table.untyped.learn(chunk, rows, &table.fields)?;
         chunk.for_each(|record| {
             record.key.inspect(|key| self.signs.note(index, key));
             self.keyed = self.keyed.max(
@@ -187,6 +195,7 @@ pub(super) struct ChangeTable {
     fields: Vec<Field>,
     stored_fields: Vec<Field>,
     source_types: BTreeMap<String, String>,
+    untyped: Arc<Untyped>,
     copy: SharedCopy,
     /// The copy that also has the metadata of the records, and its table.
     extended: (SharedCopy, OnceLock<Arc<Self>>),
@@ -200,6 +209,7 @@ impl ChangeTable {
     pub(super) fn new(
         mut table: flow_plan::Table,
         source_types: BTreeMap<String, String>,
+        untyped: Arc<Untyped>,
         [copy, extended]: [SharedCopy; 2],
         reading: Arc<Reading>,
         store: Arc<LazyStore>,
@@ -224,6 +234,7 @@ impl ChangeTable {
             fields,
             stored_fields,
             source_types,
+            untyped,
             copy,
             extended: (extended, OnceLock::new()),
             reading,
@@ -263,7 +274,7 @@ impl ChangeTable {
                 if chunks.has_met_holes {
                     copy.met_hole_at = Some(clock::now());
                 }
-                let found = copy.apply(&chunk, store)?;
+                let found = copy.apply(&chunk, self, store)?;
                 copy.newest_truncation = copy.newest_truncation.max(found);
             }
             if copy.newest_truncation <= copy.truncation {
@@ -354,6 +365,7 @@ impl Table for ChangeTable {
             Arc::new(Self::new(
                 table,
                 self.source_types.clone(),
+                Arc::clone(&self.untyped),
                 [Arc::clone(copy), Arc::clone(copy)],
                 Arc::clone(&self.reading),
                 Arc::clone(&self.store),

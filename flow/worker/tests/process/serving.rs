@@ -197,6 +197,71 @@ fn a_limit_ends_before_a_record_that_widens_its_column() {
 }
 
 #[test]
+fn numbers_outside_the_sample_or_not_finite_keep_their_order() {
+    let (broker, workspace) = (Broker::start(), Workspace::new(""));
+    broker.create("t", 1);
+    let value = |id| match id {
+        3000 => r#"{"a":9,"b":{"c":9},"s":"9","x":NaN}"#,
+        3001 => r#"{"a":100,"b":{"c":100},"s":"100","x":-Infinity}"#,
+        _ => r#"{"a":null,"b":{"c":null},"s":null,"x":1}"#,
+    };
+    let send =
+        |ids: std::ops::Range<i32>| broker.send(batches("t", 0, ids.map(|it| record(value(it)))));
+    let flow = |command: &str, statement: &str| {
+        workspace.write("job.sql", statement);
+        workspace.flow(&format!("{command} -b {}", broker.address))
+    };
+    let view = |result: &str| {
+        let input = "t /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */";
+        flow(
+            "run job.sql",
+            &format!("CREATE TABLE v AS SELECT {result} FROM {input}"),
+        )
+    };
+    send(0..3000);
+    let refusal = "field `a` of topic 't' had only NULLs";
+    view("max(a) AS a").fails_with(refusal);
+    view("array_agg(x ORDER BY a) AS a").fails_with(refusal);
+    view("count(*) FILTER (WHERE (b).c > '5') AS n").fails_with("field `b.c` of topic 't'");
+    let casts = "max(CAST(a AS BIGINT)) AS a, max(CAST(s AS TEXT)) AS s";
+    view(casts).succeeds();
+    send(3000..6000);
+    view(casts).succeeds();
+    // The job keeps the type through an edit.
+    view("max(a) AS a, max(CAST(s AS TEXT)) AS s").fails_with(refusal);
+    let all = flow("sql -f job.sql -o csv", "SELECT _offset, a FROM t").succeeds();
+    assert_eq!(all.lines().nth(3002), Some("3001,100"));
+
+    // The same holds for the rows in Debezium's events.
+    broker.create("d", 1);
+    let events = Vec::from_iter((0..6000).map(|it| {
+        let after = value(it).replace("NaN", "0").replace("-Infinity", "0");
+        format!(r#"{{"before":null,"after":{after},"op":"c","source":{{}}}}"#)
+    }));
+    broker.send(batches("d", 0, events[..3000].iter().map(|it| record(it))));
+    flow(
+        "run job.sql --name w",
+        "CREATE TABLE w AS SELECT max(a) AS a FROM typed.d",
+    )
+    .fails_with("field `a` of topic 'd'");
+    broker.send(batches("d", 0, events[3000..].iter().map(|it| record(it))));
+
+    for (query, expected) in [
+        ("SELECT a || '/' || s AS r FROM v", "100/9"),
+        ("SELECT max(a) AS r FROM t", "100"),
+        ("SELECT max(a) AS r FROM typed.d", "100"),
+        ("SELECT count(s) AS r FROM t WHERE a > '50'", "1"),
+        ("SELECT min((b).c) AS r FROM t", "9"),
+        ("SELECT max(s) AS r FROM t", "9"),
+        ("SELECT s AS r FROM t ORDER BY x LIMIT 1", "100"),
+        ("SELECT s AS r FROM t WHERE x > 1", "9"),
+    ] {
+        let found = flow("sql -f job.sql -o csv", query).succeeds();
+        assert_eq!(found, format!("r\n{expected}\n"), "{query}");
+    }
+}
+
+#[test]
 fn the_newest_records_and_single_values_are_found_without_parsing_the_rest() {
     let (broker, workspace) = (Broker::start(), Workspace::new(""));
     broker.create("t", 2);

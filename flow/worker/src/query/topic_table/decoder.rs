@@ -78,12 +78,16 @@ impl ChunkDecoder {
         Ok((Chunk::Rows(rows), matched))
     }
 
-    /// Returns `None` at a bad record, which the query may not need.
+    /// Returns `None` at a bad record, which the query may not need, and if the rows have to be checked.
     fn decode_columns(&self, chunk: &Fetched) -> Option<Chunk> {
         let table = &self.table;
         let (count, mut columns) = table
             .format
             .decode_columns(chunk, &table.needs(&self.columns))?;
+        let has_values = |at: usize| columns[at].iter().any(|it| it.is_valid.contains(&true));
+        if (self.columns.iter()).any(|at| table.untyped.is_in(*at) && has_values(*at)) {
+            return None;
+        }
         let others = Vec::from_iter(
             self.columns
                 .iter()

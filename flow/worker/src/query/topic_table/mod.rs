@@ -2,6 +2,7 @@
 
 mod decoder;
 mod scan;
+mod untyped;
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
@@ -10,7 +11,7 @@ use flow_kafka::table::{TableFormat, registry};
 use flow_model::{DataType, Field, Need, SourceType, Value};
 use flow_plan::Column;
 use flow_query::{Chunk, Rows, Scan, Table};
-use flow_runtime::catalog::sample::Sample;
+use flow_runtime::catalog::sample::{Sample, UntypedField};
 use flow_runtime::catalog::topic::{TIMESTAMP, TopicDefinition};
 use flow_runtime::catalog::{Rights, lock};
 use flow_sql::{KEY_COLUMN, ROW_PER_RECORD};
@@ -26,6 +27,7 @@ use super::job_table::with_way_around;
 use super::reading::Reading;
 use super::row_store::LazyStore;
 use scan::TopicScan;
+pub(super) use untyped::Untyped;
 
 /// Types are inferred from about this many records at each end of a topic.
 const SAMPLE_RECORDS: usize = 1000;
@@ -57,6 +59,9 @@ pub(super) struct TopicTable {
     ambiguity: Option<String>,
     /// The number of the first fields that were inferred from JSON values.
     sampled_width: usize,
+    /// Those of them, at any depth, that had only NULLs in the sample.
+    guessed: Vec<UntypedField>,
+    untyped: Arc<Untyped>,
     typed: Option<Arc<dyn Table>>,
 }
 
@@ -92,6 +97,8 @@ impl TopicTable {
                 source_types: Default::default(),
                 ambiguity: None,
                 sampled_width: 0,
+                guessed: Vec::new(),
+                untyped: Arc::default(),
                 typed: None,
             })
         };
@@ -103,6 +110,7 @@ impl TopicTable {
             Some(table) => Some(Arc::new(ChangeTable::new(
                 table,
                 definition.source_types,
+                Untyped::new(&learned, definition.untyped_in_rows),
                 learned.rows.clone(),
                 Arc::clone(&reading),
                 Arc::clone(store),
@@ -115,6 +123,8 @@ impl TopicTable {
         Ok(Self {
             typed,
             ambiguity: definition.ambiguity,
+            untyped: Untyped::new(&learned, definition.untyped.clone()),
+            guessed: definition.untyped,
             sampled_width: if definition.is_sampled {
                 definition.value_width
             } else {
@@ -162,7 +172,10 @@ impl TopicTable {
             }
             row.values
         });
-        Ok(values.collect())
+        let rows: Rows = values.collect();
+        self.untyped
+            .learn(chunk, rows.iter().map(|it| &it[..]), &self.fields)?;
+        Ok(rows)
     }
 
     /// What a query reports if it cannot decode a chunk.
@@ -193,6 +206,15 @@ impl Table for TopicTable {
 
     fn typed(&self) -> Option<Arc<dyn Table>> {
         self.typed.clone()
+    }
+
+    fn has_new_types(&self) -> bool {
+        !self.guessed.is_empty() && {
+            let current = DataType::Row(lock(&self.learned.sample).json_fields().into());
+            self.guessed
+                .iter()
+                .any(|it| untyped::is_number(&current, &it.path))
+        }
     }
 
     fn ambiguity(&self) -> Option<&str> {

@@ -1,0 +1,77 @@
+//! Notices when a field that is text only because the sample had no value for it turns out to hold
+//! numbers. Those have another order, so a query starts over unless it has returned rows.
+
+use std::sync::{Arc, Mutex};
+
+use flow_model::{DataType, Field, Value};
+use flow_runtime::catalog::lock;
+use flow_runtime::catalog::sample::UntypedField;
+use flow_state::Result;
+use thalweg_client::Fetched;
+
+use super::Learned;
+
+/// Such fields in a table that one query reads.
+#[derive(Default)]
+pub(in crate::query) struct Untyped {
+    learned: Arc<Learned>,
+    /// Those for which the query has not met a value yet.
+    unmet: Mutex<Vec<UntypedField>>,
+}
+
+/// Whether a value has anything but NULLs at the path, in any element of the arrays on the way.
+fn has_value(value: &Value, data_type: &DataType, path: &[usize]) -> bool {
+    match (value, data_type, path) {
+        (Value::List(items), DataType::Array(element), _) => {
+            items.iter().any(|it| has_value(it, element, path))
+        }
+        (Value::List(members), DataType::Row(fields), [at, rest @ ..]) => {
+            has_value(&members[*at], &fields[*at].data_type, rest)
+        }
+        _ => !value.is_null(),
+    }
+}
+
+/// Whether the field at the path has numbers.
+pub(super) fn is_number(data_type: &DataType, path: &[usize]) -> bool {
+    match (data_type, path) {
+        (DataType::Array(element), _) => is_number(element, path),
+        (DataType::Row(fields), [at, rest @ ..]) => {
+            (fields.get(*at)).is_some_and(|it| is_number(&it.data_type, rest))
+        }
+        _ => matches!(data_type, DataType::BigInt | DataType::Double),
+    }
+}
+
+impl Untyped {
+    pub(super) fn new(learned: &Arc<Learned>, fields: Vec<UntypedField>) -> Arc<Self> {
+        Arc::new(Self {
+            learned: Arc::clone(learned),
+            unmet: Mutex::new(fields),
+        })
+    }
+
+    /// Whether the column is or contains such a field.
+    pub(super) fn is_in(&self, column: usize) -> bool {
+        lock(&self.unmet).iter().any(|it| it.path[0] == column)
+    }
+
+    /// Adds a chunk to the topic's sample if its rows have the first value of one of the fields.
+    pub(in crate::query) fn learn<'a>(
+        &self,
+        chunk: &Fetched,
+        rows: impl Iterator<Item = &'a [Value]> + Clone,
+        fields: &[Field],
+    ) -> Result<()> {
+        let mut met = lock(&self.unmet).clone();
+        met.retain(|it| {
+            let (at, rest) = (it.path[0], &it.path[1..]);
+            (rows.clone()).any(|row| has_value(&row[at], &fields[at].data_type, rest))
+        });
+        if !met.is_empty() {
+            lock(&self.learned.sample).learn(chunk)?;
+            lock(&self.unmet).retain(|it| !met.contains(it));
+        }
+        Ok(())
+    }
+}
