@@ -1,6 +1,7 @@
 //! Rebuilds derived state after truncation or replay: the producer states, from the newest usable
 //! snapshot and the batches after it, and each segment's maximum timestamp.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use thalweg_model::Offset;
@@ -202,6 +203,8 @@ impl<D: Disk> PartitionLog<D> {
 
         let mut promotion = self.promoted_at().filter(|&at| at > base.at);
         let first = self.segment_of(base.at).unwrap_or(self.segments.len());
+        // For each producer: where the first batch after its last marker is, if that is transactional.
+        let mut unfinished = BTreeMap::new();
         for at in first..self.segments.len() {
             self.fill_snapshot(at, base.at)?;
             let start = self.segments[at].find(&self.files, base.at)?;
@@ -209,6 +212,16 @@ impl<D: Disk> PartitionLog<D> {
             while let Some(scanned) = scan.next()? {
                 let header = scanned.header;
                 let marker = self.read_marker(&self.segments[at], &scanned)?;
+                let producer = header.producer().map(|stamp| stamp.id);
+                if marker.is_some() {
+                    unfinished.remove(&producer);
+                } else if self.recovering && header.attributes.is_transactional() {
+                    (unfinished.entry(producer)).or_insert((
+                        at,
+                        scanned.position,
+                        header.batch_bytes,
+                    ));
+                }
                 if let Some(completed) = self.producers.append(&header, marker) {
                     self.index_aborted(at, &completed)?;
                 }
@@ -220,6 +233,11 @@ impl<D: Disk> PartitionLog<D> {
                     self.producers.forget_all();
                 }
             }
+        }
+
+        // Headers are read without their checksums, and a flipped bit could open a transaction for ever.
+        for (at, position, bytes) in unfinished.into_values() {
+            self.read_batch(&self.segments[at], position, bytes)?;
         }
         Ok(())
     }

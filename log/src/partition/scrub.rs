@@ -158,7 +158,10 @@ impl<D: Disk> PartitionLog<D> {
         bytes_max: u64,
         up_to: Offset,
     ) -> io::Result<Option<Scrub<D::File>>> {
-        let from = from.max(self.log_start).max(self.local_start);
+        // Deleted records count while their segment has others, because new replicas copy all of it.
+        let start = self.log_start.max(self.local_start);
+        let oldest = self.segment_of(start).map(|at| self.segments[at].base);
+        let from = from.max(oldest.unwrap_or(start));
         let up_to = up_to.min(self.unwritten_from().unwrap_or(self.next_offset));
 
         // Compaction may have removed all of a segment's records after `from`.
