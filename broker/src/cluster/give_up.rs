@@ -8,7 +8,6 @@ use bytes::Bytes;
 use prost::Message;
 use thalweg_cluster::message;
 use thalweg_cluster::node_recovery::{Event, named, possible_losses};
-use thalweg_cluster::rollback::HoldCause;
 use thalweg_metadata::controller::Refusal;
 use thalweg_model::{BrokerId, ErrorCode};
 use tokio::time::{sleep, timeout};
@@ -178,11 +177,8 @@ impl Cluster {
         }
         if !request.is_confirmed {
             let warning = self.with_recovery(|it| it.restore_evidence()).flatten().map(|cause| {
-                let fate = if matches!(cause, HoldCause::LearnerAhead(_)) {
-                    "giving up discards those entries, and `thalweg recover` keeps them"
-                } else {
-                    "they are lost unless another remaining node has them"
-                };
+                let fate = self.describe_learner_ahead();
+                let fate = fate.as_deref().unwrap_or("they are lost unless another remaining node has them");
                 format!(
                     "node {own} may lack records and metadata changes that it had acknowledged, because {cause}; {fate}"
                 )

@@ -129,10 +129,21 @@ impl Cluster {
             (None, None) => "It waits without a time limit".to_owned(),
         };
         let names = named(&absent);
+        let learner = self.describe_learner_ahead();
+        let learner = learner.map(|it| format!("; {it}")).unwrap_or_default();
         Some(format!(
-            "node {node} waits for {names} with {count} of its replicas, because {cause}. \
+            "node {node} waits for {names} with {count} of its replicas, because {cause}{learner}. \
              Committed records may exist only on {names}: do not wipe that data. {limit}. {}",
             self.start_or_give_up(&absent)
+        ))
+    }
+
+    /// Explains how to keep the entries that only a learner and absent nodes have, if there are any.
+    pub(super) fn describe_learner_ahead(&self) -> Option<String> {
+        let node = self.with_guard(|guard| guard.learner_ahead())??;
+        Some(format!(
+            "node {node} has entries that the running voters lack. Giving up an absent voter or \
+             starting it empty discards them, and `thalweg recover` keeps them"
         ))
     }
 

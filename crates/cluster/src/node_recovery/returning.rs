@@ -25,6 +25,8 @@ const METADATA_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(super) struct MetadataProgress {
     end: Option<(Term, LogIndex)>,
+    /// The most bytes of a snapshot that have arrived since the log has had that end.
+    staged_bytes: u64,
     /// When the log last grew, or had no reason to.
     at: Tick,
     is_stranded: bool,
@@ -57,8 +59,10 @@ impl Recovery {
             && !follower.is_current()
             && self.awaited_absent(view).is_empty();
         let progress = &mut self.progress;
-        if !is_behind || end != progress.end {
-            (progress.end, progress.at) = (end, now);
+        let own = shard.local_replica(METADATA_PARTITION);
+        let staged_bytes = own.map_or(0, |(group, _)| shard.staged_bytes(group));
+        if !is_behind || end != progress.end || staged_bytes > progress.staged_bytes {
+            (progress.end, progress.staged_bytes, progress.at) = (end, staged_bytes, now);
         }
         let was_stranded = progress.is_stranded;
         progress.is_stranded = progress.at.after(METADATA_STALL_TIMEOUT) <= now;

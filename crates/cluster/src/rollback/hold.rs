@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use thalweg_model::{BrokerId, Tick};
+use thalweg_model::Tick;
 
 /// The end of a wait that has no time limit.
 pub(super) const NEVER: Tick = Tick(u64::MAX);
@@ -22,8 +22,8 @@ pub enum HoldCause {
     Crashed,
     /// Its machine has stopped while topics had write caching.
     LostCache,
-    /// Its volume may have been reverted, and this node's learner has more than the voters that run.
-    LearnerAhead(BrokerId),
+    /// Its volume may have been reverted, and a learner or an absent voter has more than the running voters.
+    LongerLog,
 }
 
 impl fmt::Display for HoldCause {
@@ -35,12 +35,7 @@ impl fmt::Display for HoldCause {
             Self::AllCrashed => "all nodes stopped uncleanly, as far as it knows",
             Self::Crashed => "it stopped uncleanly, and no running node saw it stop",
             Self::LostCache => "it stopped uncleanly, and may have lost its write cache",
-            Self::LearnerAhead(node) => {
-                return write!(
-                    f,
-                    "node {node}, which is no voter, has entries that the running voters lack"
-                );
-            }
+            Self::LongerLog => "its volume was mounted anew, and the running voters lack entries that a node has reported",
         })
     }
 }

@@ -47,6 +47,9 @@ pub const STATUS_INTERVAL_MS: u64 = 100;
 /// The time after a start in which running nodes are expected to connect.
 const CONNECT_MS: u64 = 600;
 
+/// The same for nodes that a reverted disk does not know of, which dial this one about once a second.
+const DIALLED_MS: u64 = 1_200;
+
 /// A node that sends heartbeats but no status for this long runs an older release.
 const STATUS_TIMEOUT_MS: u64 = 1_500;
 
@@ -208,7 +211,9 @@ pub struct Guard {
     awaits_cached: bool,
     /// A replica waits that was damaged when this node started from a restored disk.
     awaits_restored: bool,
-    /// The node of a learner because of whose log a replica waits.
+    /// A replica waits because a replica that is no running voter has reported a longer log.
+    awaits_longer_log: bool,
+    /// The node of a learner with such a log.
     learner_ahead: Option<BrokerId>,
 }
 
@@ -269,6 +274,7 @@ impl Guard {
             cache_permits: CachePermits::new(shard),
             awaits_cached: false,
             awaits_restored: false,
+            awaits_longer_log: false,
             learner_ahead: None,
         }
     }
@@ -401,8 +407,8 @@ impl Guard {
             self.history.cause()
         } else if self.awaits_restored {
             HoldCause::Copied
-        } else if let Some(node) = self.learner_ahead {
-            HoldCause::LearnerAhead(node)
+        } else if self.awaits_longer_log {
+            HoldCause::LongerLog
         } else if self.have_witnesses_crashed == Some(true) {
             HoldCause::AllCrashed
         } else if self.awaits_cached {
@@ -410,6 +416,15 @@ impl Guard {
         } else {
             HoldCause::Crashed
         }
+    }
+
+    /// The node of a learner whose longer log is lost if the awaited nodes are. After a proven
+    /// rollback there is none, because the voters then keep waiting for those entries.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn learner_ahead(&self) -> Option<BrokerId> {
+        self.learner_ahead
+            .filter(|_| !self.history.is_rolled_back())
     }
 
     /// Until when the replicas of [`Self::waiting`] wait.
@@ -522,7 +537,8 @@ impl Guard {
             ..Waiting::default()
         };
         (self.limits, self.awaits_cached) = (HoldLimits::default(), false);
-        (self.awaits_restored, self.learner_ahead) = (false, None);
+        (self.awaits_restored, self.awaits_longer_log) = (false, false);
+        self.learner_ahead = None;
         // For each node: the partitions to query, and whether a response about one is still
         // missing.
         let mut queries = BTreeMap::<BrokerId, (Vec<TopicPartition>, bool)>::new();
@@ -553,9 +569,9 @@ impl Guard {
                 && !is_rolled_back
                 && awaits_reports
                 && !LaterDefect::ProofNotAwaited.is_on();
-            let awaits_learners = self.ask_learners(shard, &mut survey, responses, now.tick);
+            let awaits_logs = self.compare_all_logs(shard, &mut survey, responses, now.tick);
             let may_trust = may_trust
-                && !awaits_learners
+                && !awaits_logs
                 && if is_metadata {
                     self.has_majority(&survey)
                 } else {
@@ -584,6 +600,7 @@ impl Guard {
                 let end = Some(self.wait_end(node, &survey));
                 self.awaits_cached |= self.may_have_lost_cached(node, &survey);
                 self.awaits_restored |= self.history.was_restored_while_damaged(group);
+                self.awaits_longer_log |= survey.may_have_more.contains(&node);
                 self.learner_ahead = self.learner_ahead.or(survey.learner_ahead);
                 if is_metadata {
                     self.limits.metadata = self.limits.metadata.max(end);
@@ -633,7 +650,7 @@ impl Guard {
         } else if self.history.is_rolled_back()
             || self.history.has_missed_survey(survey.group)
             || self.may_have_lost_cached(node, survey)
-            || survey.learner_ahead.is_some() && survey.missing.contains(&node)
+            || survey.may_have_more.contains(&node)
             || is_strict && survey.partition != METADATA_PARTITION
         {
             Wait::Unlimited
@@ -650,10 +667,10 @@ impl Guard {
         }
     }
 
-    /// Compares the learners' logs before a volume that may have been reverted does without a voter.
-    /// Their nodes prove nothing if they have crashed before they saved a sighting, or were cut off.
+    /// Compares all logs, also the learners', before a volume that may have been reverted does without
+    /// a voter. Their nodes prove nothing if they have missed the last heartbeats, or not saved them.
     /// Returns whether a running node has yet to respond.
-    fn ask_learners<D: Disk>(
+    fn compare_all_logs<D: Disk>(
         &self,
         shard: &Shard<D>,
         survey: &mut Survey<'_>,
@@ -664,10 +681,13 @@ impl Guard {
         if !self.history.is_remounted || !survey.would_bypass(is_live) {
             return false;
         }
-        survey.find_learner_ahead(is_live);
+        survey.find_longer_logs(is_live);
 
         // A survey of the metadata log names only the voters, but every node has a replica.
         let is_metadata = survey.partition == METADATA_PARTITION;
+        if is_metadata && now < self.started.after_ms(DIALLED_MS) {
+            return true;
+        }
         let mut nodes =
             (survey.nodes.iter()).chain(self.last_status.keys().filter(|_| is_metadata));
         nodes.any(|node| {

@@ -45,7 +45,9 @@ pub(super) struct Survey<'a> {
     /// See [`Response::may_be_promoted`].
     promoted: Vec<BrokerId>,
     ends: Vec<(BrokerId, &'a LogEnd)>,
-    /// See [`Self::find_learner_ahead`].
+    /// The missing nodes that may have committed the entries which [`Self::find_longer_logs`] has found.
+    pub(super) may_have_more: BTreeSet<BrokerId>,
+    /// The node of the learner that has the most of those entries.
     pub(super) learner_ahead: Option<BrokerId>,
 }
 
@@ -114,6 +116,7 @@ impl<'a> Survey<'a> {
             promoted: promoted.map(|(&node, _)| node).collect(),
             nodes,
             ends,
+            may_have_more: BTreeSet::new(),
             learner_ahead: None,
         })
     }
@@ -166,17 +169,19 @@ impl<'a> Survey<'a> {
         votes && lacks_voter && !self.is_alone() && !is_led
     }
 
-    /// Looks for a learner with entries that no running voter has. They were never committed, or an
-    /// absent voter has committed them together with the replica here, which has forgotten them.
-    /// A voter that has reported more and is gone again then counts as missing.
-    pub(super) fn find_learner_ahead(&mut self, is_live: impl Fn(BrokerId) -> bool) {
+    /// Looks for entries that no running voter has, on a learner or on a voter that is gone again.
+    /// They were never committed, or an absent voter has committed them together with the replica
+    /// here, which has forgotten them.
+    pub(super) fn find_longer_logs(&mut self, is_live: impl Fn(BrokerId) -> bool) {
         let of_voters = self.floor(false, is_live).max(self.own.last);
         let ahead = self.ends.iter().filter(|(_, end)| end.last > of_voters);
-        let learners = ahead.clone().filter(|(_, end)| !end.votes());
-        self.learner_ahead = learners.max_by_key(|(_, end)| end.last).map(|it| it.0);
+        let (gone, learners): (Vec<(_, &LogEnd)>, Vec<_>) =
+            ahead.copied().partition(|(_, end)| end.votes());
+        self.learner_ahead = learners.iter().max_by_key(|it| it.1.last).map(|it| it.0);
+        self.may_have_more.extend(gone.iter().map(|it| it.0));
+        self.missing.extend(&self.may_have_more);
         if self.learner_ahead.is_some() {
-            let gone = ahead.filter(|(_, end)| end.votes());
-            self.missing.extend(gone.map(|it| it.0));
+            self.may_have_more.clone_from(&self.missing);
         }
     }
 
@@ -303,6 +308,7 @@ mod tests {
             damaged: Vec::new(),
             promoted: Vec::new(),
             ends: ends.iter().map(|&end| (node(end), end)).collect(),
+            may_have_more: BTreeSet::new(),
             learner_ahead: None,
         }
     }
@@ -319,19 +325,24 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_is_gone_again_is_missing_only_if_a_learner_has_more_too() {
-        let [own, lagging, gone] = [(1, 5), (2, 6), (3, 9)].map(|it| end(it.0, it.1, &[1, 2, 3]));
-        for (last, is_ahead) in [(6, false), (7, true)] {
-            let learner = end(4, last, &[1, 2, 3]);
+    fn a_longer_log_shows_which_absent_voters_may_have_more() {
+        const VOTERS: &[u64] = &[1, 2, 3, 5];
+        let [own, lagging] = [end(1, 5, VOTERS), end(2, 6, VOTERS)];
+        // Voter 3 has responded and is gone again, and voter 5 has never responded.
+        for (of_gone, of_learner, expected) in
+            [(6, 6, &[][..]), (7, 6, &[3]), (6, 7, &[5]), (7, 7, &[3, 5])]
+        {
+            let [gone, learner] = [end(3, of_gone, VOTERS), end(4, of_learner, VOTERS)];
             let mut survey = survey(own.clone(), &[&lagging, &gone, &learner]);
-            survey.find_learner_ahead(|node| node != BrokerId(3));
-            assert_eq!(survey.learner_ahead, is_ahead.then_some(BrokerId(4)));
-            assert!(
-                survey
-                    .missing
-                    .into_iter()
-                    .eq(is_ahead.then_some(BrokerId(3)))
+            survey.missing.insert(BrokerId(5));
+            survey.find_longer_logs(|node| node != BrokerId(3));
+            assert_eq!(
+                survey.learner_ahead,
+                (of_learner > 6).then_some(BrokerId(4))
             );
+            assert!(survey.may_have_more.is_subset(&survey.missing));
+            let found = Vec::from_iter(survey.may_have_more.iter().map(|it| it.0));
+            assert_eq!(found, expected, "{of_gone} {of_learner}");
         }
     }
 

@@ -32,7 +32,15 @@ impl SoleVoterRequest {
         };
         if self.wanted.replica == SoleVoter::NONE {
             return partition.sole_voter.is_some_and(|previous| {
-                previous.replica != SoleVoter::NONE && self.wanted.term > previous.term
+                // The terms of a history that an election has discarded may exceed the current ones.
+                let is_discarded = partition.unclean.is_some()
+                    && partition
+                        .replicas
+                        .iter()
+                        .all(|it| it.id != previous.replica);
+                previous.replica != SoleVoter::NONE
+                    && self.wanted.term > previous.term
+                    && !is_discarded
             });
         }
         let mut replicas = partition.replicas.iter();

@@ -237,7 +237,7 @@ const OWN: &[OwnSetting] = &[
     OwnSetting {
         name: resources::QUORUM_WAIT,
         default: "120000",
-        meaning: "How long the metadata quorum waits for an absent voter after [a power loss of all nodes](failures.md#all-nodes-have-crashed), and how long the replicas of a [recently moved data directory](failures.md#backup-and-restore) do.",
+        meaning: "How long the metadata quorum waits for an absent voter after [a power loss of all nodes](failures.md#all-nodes-have-crashed), and how long the replicas of a [recently moved data directory](failures.md#backup-and-restore) do. There is no limit if a node has reported more than the running voters have.",
     },
     OwnSetting {
         name: resources::SCRUB_RATE,
