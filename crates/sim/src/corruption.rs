@@ -24,6 +24,22 @@ impl World {
         }
     }
 
+    /// A replica with a flipped bit may have become a sole voter, and so have the only copy of its last
+    /// records. If a start cannot open it, the partition needs an unclean election.
+    pub(crate) fn lose_flipped_sole_voters(
+        &mut self,
+        id: BrokerId,
+        led_alone: Vec<TopicPartition>,
+    ) {
+        let node = &self.nodes[Self::index(id)];
+        for partition in led_alone.into_iter().filter(|_| !self.swarm.unclean) {
+            let mut damaged = node.shard().into_iter().flat_map(|it| it.damaged());
+            if node.has_flipped_folder(partition) && damaged.any(|it| it.partition == partition) {
+                self.catalog.mark_lost(partition);
+            }
+        }
+    }
+
     /// Marks the node's replica of a random replicated partition as corrupt.
     pub(crate) fn damage_replica(&mut self, id: BrokerId) {
         let mut partitions = self.catalog.partitions();

@@ -58,7 +58,7 @@ pub use busy::keep_busy_leaders;
 pub use drill::{
     DrillOutcome, Histories, LearnerCase, Trimmed, lose_sole_voter_and_grant,
     recover_beside_follower_of_restored, recover_restored_and_intact, restart_reverted_nodes,
-    restore_beside_damaged_partner, return_after_unproven_revert,
+    restore_beside_damaged_partner, restore_beside_former_voter, return_after_unproven_revert,
     return_folders_with_cached_record, return_with_reused_replica_id, revert_beside_learner,
     revert_unsaved_sole_voter, run_drill,
 };
@@ -78,7 +78,7 @@ pub use replacement::replace_replicas;
 #[doc(hidden)]
 pub use reverts::{
     elect_learner_of_restored_voter, give_up_after_blackout, give_up_beside_learner,
-    give_up_partner, restore_beside_learner, restore_sole_controller,
+    give_up_partner, restore_beside_failing_voter, restore_beside_learner, restore_sole_controller,
 };
 pub use reverts::{
     restore_after_blackout, restore_elected_replica, restore_sole_voter,

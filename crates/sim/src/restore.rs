@@ -48,6 +48,7 @@ impl World {
 
     /// Copies a node's disk, or restores the copy.
     pub(crate) fn back_up_or_restore(&mut self, id: BrokerId, all: &[BrokerId]) {
+        self.is_quorum_incomplete |= self.nodes.iter().any(SimNode::replaces_own_voter);
         self.is_quorum_incomplete &= !self.has_complete_quorum();
         let is_sole_voter =
             (self.node(id).replica_states().sole_voter_of).contains(&METADATA_PARTITION);

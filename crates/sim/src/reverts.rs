@@ -253,6 +253,28 @@ pub fn give_up_beside_learner(seed: u64) -> Outcome {
     })
 }
 
+/// A volume is reverted to a moment after which the first node has saved no sighting of it. That
+/// node reports its longer logs, but fails again before it can lead, because its disk hangs.
+#[must_use]
+pub fn restore_beside_failing_voter(seed: u64) -> Outcome {
+    run_scenario(seed, 1_000, vec![Role::Combined; 3], 3, |world| {
+        world.phase(&[THIRD], &[])?;
+        world.node(RESTORED).back_up();
+        world.node(FIRST).back_up();
+        world.phase(&[], &[])?;
+
+        world.revert(false);
+        world.stop(FIRST, Crash::PowerLoss);
+        world.node(FIRST).restore_history();
+        world.phase(&[], &[FIRST])?;
+        world.hung = [(FIRST, Tick(world.schedule.now().0 + 2 * PHASE_US))].into();
+        world.phase(&[], &[RESTORED, THIRD])?;
+        world.stop(FIRST, Crash::PowerLoss);
+        world.phase_without_leader(&[])?;
+        world.phase(&[], &[FIRST])
+    })
+}
+
 fn quorum_and_broker() -> Vec<Role> {
     [Role::Combined, Role::Combined, Role::Combined, Role::Broker].into()
 }

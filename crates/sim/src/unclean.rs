@@ -140,6 +140,7 @@ impl World {
         let node = &self.nodes[Self::index(id)];
         if let Some(elected) = self.elections.last.get(&partition)
             && (node.with_gaps.contains(&partition)
+                || node.has_flipped_folder(partition)
                 || node.shard().is_some_and(Shard::has_pending_removals))
         {
             let epoch = LeaderEpoch::from(elected.term);

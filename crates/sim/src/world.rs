@@ -700,8 +700,10 @@ impl World {
             return Ok(());
         }
 
+        let led_alone = self.node(id).replica_states().sole_voter_of;
         let start = self.nodes[Self::index(id)].start(&self.catalog, now)?;
         self.trace.note(now, || format!("{id} starts: {start:?}"));
+        self.lose_flipped_sole_voters(id, led_alone);
         match start {
             Start::Up => self.process_outputs(id),
             Start::Interrupted => {

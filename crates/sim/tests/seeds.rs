@@ -302,8 +302,8 @@ fn pairs_survive_on_two_and_on_five_nodes() {
 
 #[test]
 fn pairs_survive_lost_disks_and_folders() {
-    runs(Pairs, 3, 4).reach(&[1, 50], &["loses its disk"]);
-    runs(Pairs, 3, 4).reach(&[211], &["loses the folders"]);
+    runs(Pairs, 3, 4).reach(&[1, 151], &["loses its disk"]);
+    runs(Pairs, 3, 4).reach(&[223], &["loses the folders"]);
 }
 
 #[test]
@@ -461,7 +461,7 @@ fn a_learner_that_is_probed_with_the_whole_log_is_promoted() {
 /// The founder was the only voter in its backup, and led the metadata log again.
 #[test]
 fn founder_restored_to_sole_voter_waits_for_the_other_voters() {
-    for seed in [1165, 500_133] {
+    for seed in [1165, 500_137] {
         production(3).reach(&[seed], &["1 is restored", "shows a rollback"]);
     }
 }
@@ -502,7 +502,7 @@ fn unclean_election_loses_only_records_the_elected_replica_lacked() {
 /// Each election of an empty partition replaced the replica that the one before had created.
 #[test]
 fn repeated_unclean_elections_lead_to_a_leader() {
-    production(5).reach(&[500_159, 500_317], &["replica: None", "has elected"]);
+    production(5).reach(&[500_159, 500_323], &["replica: None", "has elected"]);
 }
 
 /// A restored replica and an unclean election without it skipped the same number of terms.
@@ -577,7 +577,7 @@ fn bypassed_node_with_an_uncommitted_record_rejoins_once_it_is_given_up() {
     ];
     production(3)
         .with_follower_reads()
-        .reach(&[710_001_217], &events);
+        .reach(&[830_000_049], &events);
 }
 
 /// A restored node bypassed one node, and another after a restart. The operator knew only of the
@@ -587,7 +587,7 @@ fn node_that_is_bypassed_in_a_later_start_is_given_up() {
     let events = ["# shows a rollback", "has diverged", "# is given up"];
     production(3)
         .with_follower_reads()
-        .reach(&[781_001_973], &events);
+        .reach(&[781_001_985], &events);
 }
 
 /// A node was bypassed in one partition and diverged in another, so the operator never gave it up.
@@ -606,7 +606,7 @@ fn node_that_an_old_backup_makes_bypassed_is_given_up() {
     let events = ["shows a rollback", "has diverged", "is given up"];
     production(3)
         .saving_messages()
-        .reach(&[790_007_609], &events);
+        .reach(&[830_001_718], &events);
 }
 
 /// A node was restored to before it shared a partition with a node that then bypassed it. It sent
@@ -616,7 +616,7 @@ fn restored_node_reports_to_a_node_that_it_does_not_know() {
     let events = ["# is restored", "# notes: reports to the unlinked node"];
     production(4)
         .saving_messages()
-        .reach(&[790_007_874], &events);
+        .reach(&[790_008_129], &events);
 }
 
 /// A node was restored to before an unclean election. Its new replica was created only after the old
@@ -629,14 +629,52 @@ fn replica_that_replaces_a_restored_one_is_held() {
         .reach(&[800_004_026], &events);
 }
 
-/// A sole voter was restored. It helped to elect a former voter that had missed its own removal,
-/// although a learner had more committed records.
+/// An election salvaged the kept folder of a replaced replica. The reader raised a false alarm at the
+/// gap that its flipped bit had left.
 #[test]
-fn restored_sole_voter_does_not_trust_a_former_voter() {
-    let events = ["is restored", "needs an unclean election"];
-    production(5)
+fn reader_accepts_the_gap_of_a_flipped_bit_in_a_kept_folder() {
+    let events = ["a bit flips", "is no longer used", "that are lost"];
+    production(3)
         .saving_messages()
-        .reach(&[800_006_939], &events);
+        .reach(&[830_001_044], &events);
+}
+
+/// A bit flipped in a deleted record of the leader's oldest segment. The scrub skipped it, and a new
+/// replica refused its copy of that segment for ever.
+#[test]
+fn damage_below_the_log_start_offset_is_repaired() {
+    production(5).saving_messages().check(831_000_665);
+}
+
+/// A flipped bit made a batch transactional for the next start, so the replica's last stable offset
+/// stayed there for ever.
+#[test]
+fn replica_with_a_misleading_batch_header_is_replaced() {
+    let events = ["a bit flips on 1", "is no longer used"];
+    production(3)
+        .with_follower_reads()
+        .reach(&[830_002_443], &events);
+}
+
+/// A replica that an unclean election had discarded ended its grant, in a far later term than the
+/// election's. The new leader resigned after each election, in order to pass that term.
+#[test]
+fn discarded_replica_cannot_raise_the_term_of_a_grant() {
+    production(3).with_follower_reads().check(830_002_585);
+}
+
+/// A node that was given up copied the metadata's snapshot for longer than it may stall. So it
+/// discarded that copy and rejoined, again and again.
+#[test]
+fn node_that_copies_a_snapshot_is_not_stranded() {
+    let events = [
+        "# is given up",
+        "# restarts itself",
+        "# notes: __cluster_metadata-0",
+    ];
+    production(3)
+        .saving_messages()
+        .reach(&[830_004_792], &events);
 }
 
 /// The leader of an idle partition went from three voters to two, of which one had just lost its
@@ -652,7 +690,7 @@ fn rack_is_lost_only_when_both_of_two_replicas_vote() {
     let events = ["healed", "is too slow", "replicas take over", "the rack of"];
     production(4)
         .with_follower_reads()
-        .reach(&[781_020_205], &events);
+        .reach(&[831_000_610], &events);
 }
 
 /// A bit flipped in a journal, and the replica's unsynced segments were salvaged later. The reader
@@ -677,7 +715,7 @@ fn reader_accepts_the_gaps_of_a_discarded_log_that_is_salvaged() {
     ];
     production(3)
         .saving_messages()
-        .reach(&[800_004_953], &events);
+        .reach(&[841_003_701], &events);
 }
 
 /// A deletion kept an heir's high watermark above records that the election had discarded. A

@@ -1,7 +1,5 @@
-//! A drill in which a learner has a record that a reverted voter has forgotten, while the only other
-//! voter with that record is down.
+//! Drills in which a learner has a record that a restored voter has forgotten.
 
-use thalweg_cluster::rollback::HoldCause;
 use thalweg_metadata::record::Role;
 use thalweg_model::{BrokerId, TopicPartition};
 
@@ -16,6 +14,8 @@ pub struct LearnerCase {
     pub is_of_topic: bool,
     /// No witness proves the rollback, and the reverted node finds the learner only after 15 s.
     pub is_cut_off: bool,
+    /// The files are copied back, and not reverted with their volume.
+    pub is_copy: bool,
     /// The absent voter never returns.
     pub is_voter_lost: bool,
 }
@@ -49,11 +49,11 @@ pub fn revert_beside_learner(seed: u64, case: LearnerCase) -> DrillOutcome {
         let number = drill.last_number;
         drill.pass(500)?;
         if case.is_of_topic {
-            drill.copy_to_learner(partition, [leader, reverted, lagging, learner])?;
+            drill.copy_to_learner(partition, &[leader, reverted, lagging, learner])?;
         }
         drill.crash(leader, Crash::PowerLoss, None);
         drill.crash(reverted, Crash::PowerLoss, None);
-        drill.restore(reverted, false);
+        drill.restore(reverted, case.is_copy);
         drill.pass(1_000)?;
 
         if case.is_cut_off {
@@ -64,41 +64,64 @@ pub fn revert_beside_learner(seed: u64, case: LearnerCase) -> DrillOutcome {
         drill.pass(15_000)?;
         drill.world.network.reconnect_all();
         drill.pass(5_000)?;
-        let cause = drill
-            .world
-            .node(reverted)
-            .recovery()
-            .map(|it| it.guard().cause());
-        let expected = if case.is_cut_off {
-            HoldCause::LearnerAhead(learner)
-        } else {
-            HoldCause::RolledBack
-        };
-        if cause != Some(expected) {
+        let guard = drill.world.node(reverted).recovery().map(|it| it.guard());
+        if guard.and_then(|it| it.learner_ahead()) != case.is_cut_off.then_some(learner) {
             return Err(drill.stuck("a reverted voter names the learner that has more"));
         }
 
         if case.is_voter_lost {
             drill.lost = [leader].into();
         }
-        // The plan of `thalweg cluster give-up` advises this.
+        // Health and the plan of `thalweg cluster give-up` advise this.
         if case.is_voter_lost && case.is_cut_off {
             drill.recover(&drill.all() - &drill.lost)?;
         }
         drill.repair()?;
-        for id in [reverted, lagging, learner] {
-            let numbers = drill.world.node(id).numbers();
+        drill.check_record(partition, number, &[reverted, lagging, learner])
+    })
+}
+
+/// One of two replicas leads alone, and a third node copies its log as a learner. It is then restored,
+/// and starts with its former partner, which has missed its own demotion and still reports a vote.
+#[must_use]
+pub fn restore_beside_former_voter(seed: u64) -> DrillOutcome {
+    let roles = [vec![Role::Controller], vec![Role::Broker; 4]].concat();
+    Drill::run(seed, roles, true, |drill| {
+        let pair = drill.partitions[1];
+        let [restored, former, learner, _] = drill.ranks_in(pair);
+        drill.back_up(restored);
+        drill.stop(former, true)?;
+        drill.pass(4_000)?;
+        drill.write()?;
+        let number = drill.last_number;
+        drill.copy_to_learner(pair, &[restored, former, learner])?;
+
+        drill.crash(restored, Crash::PowerLoss, None);
+        drill.restore(restored, false);
+        drill.start(&[restored, former].into())?;
+        drill.repair()?;
+        drill.check_record(pair, number, &[restored, former, learner])
+    })
+}
+
+impl Drill {
+    fn check_record(
+        &mut self,
+        partition: TopicPartition,
+        number: u64,
+        nodes: &[BrokerId],
+    ) -> Result<(), Violation> {
+        for &id in nodes {
+            let numbers = self.world.node(id).numbers();
             if !(numbers.get(&partition)).is_some_and(|it| it.contains(&number)) {
                 let rule = "a record survives on a running learner";
                 return Err(Violation::new(rule, format!("{id} lacks record {number}")));
             }
         }
         Ok(())
-    })
-}
+    }
 
-impl Drill {
-    /// The leader, the two followers, and the broker that has no voter.
+    /// The leader, the followers, and then the brokers that have no voter.
     fn ranks_in(&mut self, partition: TopicPartition) -> [BrokerId; 4] {
         let mut brokers = self.world.swarm.nodes_without(Role::Controller);
         brokers.sort_by_key(|&id| {
@@ -108,19 +131,21 @@ impl Drill {
         brokers.try_into().expect("there are four brokers")
     }
 
-    /// Adds a replica on the last node, and stops the time before it is promoted.
+    /// Moves the partition to these nodes, of which the first leads it and the last is new. Stops the
+    /// time before that learner is promoted.
     fn copy_to_learner(
         &mut self,
         partition: TopicPartition,
-        nodes @ [leader, .., learner]: [BrokerId; 4],
+        nodes: &[BrokerId],
     ) -> Result<(), Violation> {
+        let (leader, learner) = (nodes[0], nodes[nodes.len() - 1]);
         let world = &mut self.world;
         let now = world.schedule.now();
         let written = world
             .node(leader)
             .replica_end(partition)
             .unwrap_or_default();
-        (world.node(BrokerId(1))).move_partition(partition, &nodes, now);
+        (world.node(BrokerId(1))).move_partition(partition, nodes, now);
         while !(world.node(learner).replica_end(partition))
             .is_some_and(|end| end.is_learner && end.last >= written.last)
         {

@@ -24,7 +24,7 @@ pub use self::epochs::{
     lose_sole_voter_and_grant, restart_reverted_nodes, return_after_unproven_revert,
     revert_unsaved_sole_voter,
 };
-pub use self::learners::{LearnerCase, revert_beside_learner};
+pub use self::learners::{LearnerCase, restore_beside_former_voter, revert_beside_learner};
 use self::ledger::Ledger;
 pub use self::scripts::{
     Histories, Trimmed, recover_beside_follower_of_restored, recover_restored_and_intact,

@@ -157,6 +157,11 @@ impl SimNode {
         open.collect()
     }
 
+    /// Whether any folder of a partition has a flipped bit, also one that is only kept.
+    pub(crate) fn has_flipped_folder(&self, partition: TopicPartition) -> bool {
+        self.flipped.keys().any(|&(id, _)| id == partition)
+    }
+
     /// Whether the open replica of a partition has a flipped bit.
     pub(crate) fn has_open_flip(&self, partition: TopicPartition) -> bool {
         self.open_flips().iter().any(|(id, ..)| *id == partition)

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::collections::btree_map::Entry;
 
-use thalweg_cluster::metadata_log::METADATA_PARTITION;
+use thalweg_cluster::metadata_log::{METADATA_PARTITION, node_of};
 use thalweg_model::{BrokerId, TopicPartition};
 
 use super::{Running, SimNode};
@@ -43,6 +43,15 @@ impl SimNode {
         let driver = self.running.as_ref().and_then(|it| it.recovery.as_ref());
         self.contacts_before.has_missed(node)
             || driver.is_some_and(|it| it.contacts.has_missed(node))
+    }
+
+    /// Whether the metadata quorum still counts a replica that this node has replaced, as it does
+    /// after a restore to before it had joined. That voter is as lost as a wiped disk.
+    pub(crate) fn replaces_own_voter(&self) -> bool {
+        self.replica_end(METADATA_PARTITION).is_some_and(|end| {
+            let is_own = |&voter| node_of(voter, BrokerId(-1)) == self.id;
+            end.is_learner && end.voters.iter().any(is_own)
+        })
     }
 
     pub(crate) fn was_restored(&self) -> bool {

@@ -39,7 +39,7 @@ fn moves_of_the_balancer_lose_no_acknowledged_record() {
 fn restored_replica_waits_for_the_replicas_of_its_unclean_election() {
     search(
         "a run has a restore and an unclean election",
-        [1019],
+        [1031],
         |seed| {
             let outcome = run_eagerly(Plan {
                 seed,

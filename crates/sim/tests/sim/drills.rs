@@ -3,7 +3,7 @@
 use thalweg_sim::{
     Histories, LearnerCase, Trimmed, lose_sole_voter_and_grant,
     recover_beside_follower_of_restored, recover_restored_and_intact, restart_reverted_nodes,
-    restore_beside_damaged_partner, return_after_unproven_revert,
+    restore_beside_damaged_partner, restore_beside_former_voter, return_after_unproven_revert,
     return_folders_with_cached_record, return_with_reused_replica_id, revert_beside_learner,
     revert_unsaved_sole_voter, run_drill,
 };
@@ -23,12 +23,16 @@ fn an_operator_who_follows_the_advice_ends_every_wait_and_keeps_the_protected_re
         "has recovered the cluster without this node",
         "is quarantined",
     ];
-    search("an operator needs these remedies", [7, 13, 17], |seed| {
-        let outcome = run_drill(seed, true).outcome;
-        assert_eq!(outcome.violation, None, "seed {seed}");
-        missing.retain(|event| !outcome.trace.text().contains(event));
-        missing.is_empty()
-    });
+    search(
+        "an operator needs these remedies",
+        [7, 13, 17, 20],
+        |seed| {
+            let outcome = run_drill(seed, true).outcome;
+            assert_eq!(outcome.violation, None, "seed {seed}");
+            missing.retain(|event| !outcome.trace.text().contains(event));
+            missing.is_empty()
+        },
+    );
 }
 
 #[test]
@@ -138,7 +142,7 @@ fn a_given_up_node_is_not_elected_after_a_revert_that_no_witness_has_proven() {
 
 #[test]
 fn a_recovery_reuses_no_replica_id_of_the_history_that_it_discards() {
-    for seed in [750_000_469, 750_000_526] {
+    for seed in [750_001_260, 750_001_413] {
         assert_passes_with(seed, &["follows ChooseHistory", "are recovered"]);
     }
 }
@@ -186,8 +190,9 @@ fn reverted_replicas_repeat_no_epoch_if_they_restart_before_they_vote() {
 
 #[test]
 fn a_learners_record_survives_the_revert_of_a_voter() {
-    for bits in 0..8 {
+    for bits in (0..8).chain([10, 14, 15]) {
         let case = LearnerCase {
+            is_copy: bits & 8 > 0,
             is_of_topic: bits & 1 > 0,
             is_cut_off: bits & 2 > 0,
             is_voter_lost: bits & 4 > 0,
@@ -195,4 +200,12 @@ fn a_learners_record_survives_the_revert_of_a_voter() {
         let outcome = revert_beside_learner(1, case).outcome;
         assert_eq!(outcome.violation, None, "{case:?}");
     }
+}
+
+/// Seed 800006939 once produced this case.
+#[test]
+fn a_restored_sole_voter_does_not_trust_a_former_voter() {
+    let outcome = restore_beside_former_voter(1).outcome;
+    assert_eq!(outcome.violation, None);
+    assert!(outcome.trace.text().contains("follows Elect"));
 }

@@ -3,9 +3,9 @@
 
 use thalweg_sim::{
     Outcome, elect_learner_of_restored_voter, give_up_after_blackout, give_up_beside_learner,
-    give_up_partner, restore_after_blackout, restore_beside_learner, restore_elected_replica,
-    restore_sole_controller, restore_sole_voter, restore_to_before_registration,
-    return_from_blackout,
+    give_up_partner, restore_after_blackout, restore_beside_failing_voter, restore_beside_learner,
+    restore_elected_replica, restore_sole_controller, restore_sole_voter,
+    restore_to_before_registration, return_from_blackout,
 };
 
 fn assert_keeps_all(outcome: &Outcome) {
@@ -86,6 +86,16 @@ fn a_topic_waits_longer_than_the_metadata_quorum() {
 #[test]
 fn a_learner_with_more_makes_a_reverted_volume_wait_for_the_absent_voter() {
     assert_keeps_all(&restore_beside_learner(1));
+}
+
+/// Seed 781020235 once produced this case.
+#[test]
+fn a_reverted_volume_waits_for_a_voter_that_has_reported_more_and_failed_again() {
+    let outcome = restore_beside_failing_voter(1);
+    assert_eq!(outcome.violation, None);
+    assert_eq!(outcome.partitions_given_up, 0);
+    assert!(!outcome.has_unwitnessed_loss);
+    assert!(!outcome.trace.text().contains("shows a rollback"));
 }
 
 #[test]
