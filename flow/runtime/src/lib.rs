@@ -10,6 +10,7 @@ mod connector_file;
 pub mod continuation;
 mod difference;
 pub mod handover;
+mod hazards;
 pub mod job;
 pub mod log;
 mod replicas;

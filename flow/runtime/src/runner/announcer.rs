@@ -11,10 +11,10 @@ use thalweg_client::OffsetAt;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::earlier_rules::Hazards;
 use crate::catalog::Outputs;
 use crate::catalog::records::Records;
 use crate::catalog::stored::{Activity, Caveats, STARTING};
+use crate::hazards::Hazards;
 use crate::job::{Control, Job, JobStatus, Phase};
 use crate::retention::expired_inputs;
 use crate::state::tables::PublishedTables;

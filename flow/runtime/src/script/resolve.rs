@@ -11,9 +11,9 @@ use thalweg_client::{Client, TopicPartition};
 
 use super::Script;
 use crate::catalog::{LiveCatalog, PinnedCatalog};
+use crate::hazards::ordered_as_text;
 use crate::job::Job;
 use crate::result_topics;
-use crate::runner::ordered_as_text;
 use crate::state::changelog;
 use crate::state::compacted::CompactedMap;
 use crate::state::manifest::Definitions;

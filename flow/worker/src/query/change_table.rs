@@ -19,7 +19,7 @@ use super::job_table::{ORIGIN, add_record_columns, can_continue, scan_snapshot};
 use super::outdated::{check_lost_key, check_outdated_rows};
 use super::reading::{ATTEMPTS_MAX, End, Reading};
 use super::row_store::{LazyStore, Merge, RowSet, RowStore, Snapshot};
-use super::topic_table::Untyped;
+use super::untyped::Untyped;
 
 /// The copy that the queries of one topic share.
 pub(super) type SharedCopy = Arc<Mutex<Option<LocalCopy>>>;

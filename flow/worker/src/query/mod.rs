@@ -28,6 +28,7 @@ mod spans;
 mod streaming;
 mod topic_table;
 mod turns;
+mod untyped;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,7 +2,6 @@
 
 mod decoder;
 mod scan;
-mod untyped;
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
@@ -26,8 +25,8 @@ use super::change_table::{ChangeTable, SharedCopy};
 use super::job_table::with_way_around;
 use super::reading::Reading;
 use super::row_store::LazyStore;
+use super::untyped::{self, Untyped};
 use scan::TopicScan;
-pub(super) use untyped::Untyped;
 
 /// Types are inferred from about this many records at each end of a topic.
 const SAMPLE_RECORDS: usize = 1000;
@@ -36,7 +35,7 @@ const ADVICE: &str = "or repeat the query in this session, which now infers one"
 /// What queries keep of a topic.
 #[derive(Default)]
 pub(super) struct Learned {
-    sample: Mutex<Sample>,
+    sample: Arc<Mutex<Sample>>,
     /// The rows of its change events, without and with the metadata of their records.
     rows: [SharedCopy; 2],
     has_changes: Mutex<bool>,
@@ -110,7 +109,7 @@ impl TopicTable {
             Some(table) => Some(Arc::new(ChangeTable::new(
                 table,
                 definition.source_types,
-                Untyped::new(&learned, definition.untyped_in_rows),
+                Untyped::new(&learned.sample, definition.untyped_in_rows),
                 learned.rows.clone(),
                 Arc::clone(&reading),
                 Arc::clone(store),
@@ -123,7 +122,7 @@ impl TopicTable {
         Ok(Self {
             typed,
             ambiguity: definition.ambiguity,
-            untyped: Untyped::new(&learned, definition.untyped.clone()),
+            untyped: Untyped::new(&learned.sample, definition.untyped.clone()),
             guessed: definition.untyped,
             sampled_width: if definition.is_sampled {
                 definition.value_width

@@ -1,5 +1,6 @@
 //! Finds where a job with PostgreSQL's semantics can differ from its query because it keeps the plan
-//! of release 0.5.0 or earlier. The planner finds the causes that a statement alone shows.
+//! of release 0.5.0 or earlier. The planner finds the causes that a statement alone shows. The same
+//! analysis tells whether any job orders a field whose type is only a guess.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -100,7 +101,7 @@ impl Use {
 
 /// What the statements of a job do that the earlier rules can get wrong.
 #[derive(Default)]
-pub(super) struct Hazards {
+pub(crate) struct Hazards {
     /// Whether a double is subtracted from a running sum.
     retracts_doubles: bool,
     /// Whether a sum can leave the range of its type. Those releases then went on with an infinity, or
@@ -182,7 +183,7 @@ pub(crate) fn ordered_as_text(job: &Job, columns: Vec<Column>) -> Option<Column>
 
 impl Hazards {
     /// Finds none in a job of a later release, or in statements with Flink's semantics.
-    pub(super) fn of(job: &Job) -> Self {
+    pub(crate) fn of(job: &Job) -> Self {
         let definitions = job.definitions();
         if definitions.is_empty() || PinnedCatalog::new(definitions.clone()).has_exact_rules() {
             return Self::default();
@@ -438,18 +439,18 @@ impl Hazards {
     }
 
     /// Whether the results can differ at any time, whatever the source types are.
-    pub(super) fn computes_otherwise(&self) -> bool {
+    pub(crate) fn computes_otherwise(&self) -> bool {
         self.retracts_doubles || self.may_have_overflowed || self.departs
     }
 
     /// Whether the results can depend on the source types of its inputs.
-    pub(super) fn uses_text(&self) -> bool {
+    pub(crate) fn uses_text(&self) -> bool {
         !self.uses.is_empty()
     }
 
     /// Whether one of those types has other rules than text for what the job does with it. The job
     /// has not stored them. If it `samples`, a captured table needs no stored definition.
-    pub(super) async fn mistakes_types(&self, home: &Cluster, samples: bool) -> Result<bool> {
+    pub(crate) async fn mistakes_types(&self, home: &Cluster, samples: bool) -> Result<bool> {
         let mut types = BTreeMap::new();
         for topic in BTreeSet::from_iter(self.uses.iter().map(|it| it.0.0.clone())) {
             let texts = match stored::source_types(&home.client, &topic).await? {

@@ -5,16 +5,14 @@ use std::sync::{Arc, Mutex};
 
 use flow_model::{DataType, Field, Value};
 use flow_runtime::catalog::lock;
-use flow_runtime::catalog::sample::UntypedField;
+use flow_runtime::catalog::sample::{Sample, UntypedField};
 use flow_state::Result;
 use thalweg_client::Fetched;
 
-use super::Learned;
-
 /// Such fields in a table that one query reads.
 #[derive(Default)]
-pub(in crate::query) struct Untyped {
-    learned: Arc<Learned>,
+pub(super) struct Untyped {
+    sample: Arc<Mutex<Sample>>,
     /// Those for which the query has not met a value yet.
     unmet: Mutex<Vec<UntypedField>>,
 }
@@ -44,9 +42,9 @@ pub(super) fn is_number(data_type: &DataType, path: &[usize]) -> bool {
 }
 
 impl Untyped {
-    pub(super) fn new(learned: &Arc<Learned>, fields: Vec<UntypedField>) -> Arc<Self> {
+    pub(super) fn new(sample: &Arc<Mutex<Sample>>, fields: Vec<UntypedField>) -> Arc<Self> {
         Arc::new(Self {
-            learned: Arc::clone(learned),
+            sample: Arc::clone(sample),
             unmet: Mutex::new(fields),
         })
     }
@@ -57,7 +55,7 @@ impl Untyped {
     }
 
     /// Adds a chunk to the topic's sample if its rows have the first value of one of the fields.
-    pub(in crate::query) fn learn<'a>(
+    pub(super) fn learn<'a>(
         &self,
         chunk: &Fetched,
         rows: impl Iterator<Item = &'a [Value]> + Clone,
@@ -69,7 +67,7 @@ impl Untyped {
             (rows.clone()).any(|row| has_value(&row[at], &fields[at].data_type, rest))
         });
         if !met.is_empty() {
-            lock(&self.learned.sample).learn(chunk)?;
+            lock(&self.sample).learn(chunk)?;
             lock(&self.unmet).retain(|it| !met.contains(it));
         }
         Ok(())
