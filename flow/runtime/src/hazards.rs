@@ -174,10 +174,10 @@ fn mistakes_nan(expr: &Expr, operands: &[Origin]) -> bool {
 /// Returns the first of these columns of topics that a job of any release sorts or compares as text.
 pub(crate) fn ordered_as_text(job: &Job, columns: Vec<Column>) -> Option<Column> {
     let uses = (!columns.is_empty()).then(|| Hazards::in_plan_of(job).uses)?;
-    // The sort keys of an aggregate are packed into a row with its arguments.
-    let orders =
-        |how: &Use| matches!(how, Use::Ordered) || matches!(how, Use::Passed(it) if it == "PACKED");
-    let is_ordered = |column: &Column| uses.iter().any(|it| it.0 == *column && orders(&it.1));
+    let is_ordered = |column: &Column| {
+        uses.iter()
+            .any(|it| it.0 == *column && matches!(it.1, Use::Ordered))
+    };
     columns.into_iter().find(is_ordered)
 }
 
@@ -412,7 +412,8 @@ impl Hazards {
             if origin.texts.is_empty() {
                 continue;
             }
-            if orders {
+            // The sort keys of an aggregate such as `array_agg` are packed before its argument.
+            if orders || name == "PACKED" && at + 1 < origins.len() {
                 self.note(origin, &|| Use::Ordered);
             }
             if chooses {

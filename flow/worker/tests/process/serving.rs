@@ -225,6 +225,9 @@ fn numbers_outside_the_sample_or_not_finite_keep_their_order() {
     view("count(*) FILTER (WHERE (b).c > '5') AS n").fails_with("field `b.c` of topic 't'");
     let casts = "max(CAST(a AS BIGINT)) AS a, max(CAST(s AS TEXT)) AS s";
     view(casts).succeeds();
+    let unordered = "CREATE TABLE u AS SELECT string_agg(s, ',' ORDER BY x) AS s
+        FROM t /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */";
+    flow("run job.sql --name u", unordered).succeeds();
     send(3000..6000);
     view(casts).succeeds();
     // The job keeps the type through an edit.
