@@ -157,7 +157,14 @@ impl<D: Disk> Shard<D> {
         from: Offset,
         bytes_max: u64,
     ) -> Result<Option<Scrub<D::File>>, ReadError> {
+        let is_copied = self.members(group).len() > 1;
         self.checked_read(group, |replica| {
+            // Nothing reads the deleted records of a single replica, so deleting damaged ones clears it.
+            let from = if is_copied {
+                from
+            } else {
+                from.max(replica.log.log_start())
+            };
             replica.log.scrub(from, bytes_max, replica.high_watermark)
         })
     }

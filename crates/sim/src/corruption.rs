@@ -34,7 +34,7 @@ impl World {
         let node = &self.nodes[Self::index(id)];
         for partition in led_alone.into_iter().filter(|_| !self.swarm.unclean) {
             let mut damaged = node.shard().into_iter().flat_map(|it| it.damaged());
-            if node.has_flipped_folder(partition) && damaged.any(|it| it.partition == partition) {
+            if damaged.any(|it| it.partition == partition && node.has_flip(partition, it.replica)) {
                 self.catalog.mark_lost(partition);
             }
         }

@@ -137,6 +137,7 @@ impl World {
             lender.map_or_else(|| Ok(Vec::new()), |lender| lender.lend(wanted))
         });
         // A log that awaits its deletion has no stored start, so what was deleted from it is a gap.
+        // So is a batch with a flipped bit in a kept folder.
         let node = &self.nodes[Self::index(id)];
         if let Some(elected) = self.elections.last.get(&partition)
             && (node.with_gaps.contains(&partition)

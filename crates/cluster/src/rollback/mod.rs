@@ -746,7 +746,18 @@ impl Guard {
     /// start.
     fn awaited(&self, survey: &Survey<'_>, now: Tick) -> Vec<BrokerId> {
         let awaits = |&node: &BrokerId| now < self.wait_end(node, survey);
-        let missing: Vec<_> = survey.missing.iter().copied().filter(awaits).collect();
+        // After a leader's shutdown, the other voters' next reports usually cover its last one.
+        let has_just_left = |node: &BrokerId| {
+            survey.may_have_more.contains(node)
+                && self.is_in_contact(*node, now)
+                && !self.is_rolled_back(survey)
+        };
+        let missing = survey
+            .missing
+            .iter()
+            .copied()
+            .filter(|it| !has_just_left(it));
+        let missing: Vec<_> = missing.filter(awaits).collect();
         if missing.is_empty() && self.is_rolled_back(survey) {
             survey.ahead().filter(awaits).collect()
         } else if missing.is_empty() {

@@ -33,7 +33,7 @@ impl SoleVoterRequest {
         if self.wanted.replica == SoleVoter::NONE {
             return partition.sole_voter.is_some_and(|previous| {
                 // The terms of a history that an election has discarded may exceed the current ones.
-                let is_discarded = partition.unclean.is_some()
+                let is_discarded = partition.unclean.is_some_and(|it| previous.term < it.term)
                     && partition
                         .replicas
                         .iter()

@@ -157,6 +157,10 @@ impl SimNode {
         open.collect()
     }
 
+    pub(crate) fn has_flip(&self, partition: TopicPartition, replica: ReplicaId) -> bool {
+        self.flipped.contains_key(&(partition, replica))
+    }
+
     /// Whether any folder of a partition has a flipped bit, also one that is only kept.
     pub(crate) fn has_flipped_folder(&self, partition: TopicPartition) -> bool {
         self.flipped.keys().any(|&(id, _)| id == partition)
