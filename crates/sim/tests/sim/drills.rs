@@ -209,3 +209,9 @@ fn a_restored_sole_voter_does_not_trust_a_former_voter() {
     assert_eq!(outcome.violation, None);
     assert!(outcome.trace.text().contains("follows Elect"));
 }
+
+#[test]
+fn a_sole_voter_that_was_given_up_before_it_had_a_record_rejoins() {
+    let events = ["2 is the sole voter", "2 is given up", "t2-0 has diverged"];
+    assert_passes_with(851_002_142, &events);
+}
