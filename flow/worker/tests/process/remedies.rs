@@ -230,9 +230,12 @@ fn an_integer_that_an_inferred_double_would_round_needs_a_declared_table_or_a_ca
             rig.workspace.write("job.sql", source + &view("n"));
             rig.gives("", "1=1 2=0");
         } else {
-            let cast = view("CAST(n AS DOUBLE PRECISION)");
+            // The reset creates the topic again, so it is read only after the job has ended.
+            let bounded = "events /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */";
+            let cast = view("CAST(n AS DOUBLE PRECISION)").replace("events", bounded);
             rig.workspace.write("job.sql", cast);
-            rig.gives("--reset", "1=0 2=0");
+            rig.run("--reset").succeeds();
+            assert_eq!(rig.totals(), "1=0 2=0");
         }
     }
 }
