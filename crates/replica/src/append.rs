@@ -73,6 +73,7 @@ impl<D: Disk> Shard<D> {
         }
 
         let is_disk_full = matches!(origin, Origin::Client { .. }) && self.rejects_producers(group);
+        let (partitions, thresholds) = (self.replicas.len(), self.disk.thresholds());
         let replica = self
             .replicas
             .get_mut(&group)
@@ -109,7 +110,7 @@ impl<D: Disk> Shard<D> {
         }
 
         if let (Origin::Client { .. }, Some(stamp)) = (origin, batch.header().producer())
-            && !(self.producer_limit).admits(group, producers, stamp, self.disk.thresholds())
+            && !(self.producer_limit).admits(group, producers, stamp, thresholds, partitions)
         {
             return Err(AppendError::Overloaded);
         }

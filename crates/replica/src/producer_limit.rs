@@ -5,9 +5,11 @@
 //! - From 150,000 on, producers are evicted after [`PRODUCER_RECENT_MS`] without a write.
 //! - From 200,000 on, leaders refuse new producers with a retriable error. Another 50,000 are
 //!   divided among all partitions, so that those with few producers are not affected.
-//! - Beyond 300,000, the oldest producers of the fullest partitions are evicted at once. Leaders
-//!   cannot get there. It takes a replica that catches up, a start with more stored states, or a
-//!   follower with less memory than its leaders.
+//! - At 300,000, leaders refuse them in those partitions too. The shares can add up to that, because
+//!   a partition keeps its states when new partitions make its share smaller.
+//! - Beyond 300,000, the oldest producers of the fullest partitions are evicted at once. It takes
+//!   states that this node does not refuse: those that it replicates or finds at a start, and those
+//!   of batches without [`Origin::Client`](crate::Origin::Client).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -51,8 +53,6 @@ pub struct ProducerTotals {
 #[derive(Debug, Default)]
 pub(crate) struct ProducerLimit {
     pub(crate) totals: ProducerTotals,
-    /// The states that each partition may have even when the node is at its limit.
-    reserve: usize,
     /// The position among the replicas at which the search for idle producers goes on.
     sweep_from: usize,
     /// The first refused sequence of each producer, with its remaining checks. An entry without a
@@ -60,20 +60,27 @@ pub(crate) struct ProducerLimit {
     refusing: BTreeMap<(GroupId, Option<ProducerId>), (i32, u8)>,
 }
 
+/// The states that each partition may have even when the node is at its limit.
+fn reserve(thresholds: &Thresholds, partitions: usize) -> usize {
+    thresholds.producers_max / 4 / partitions.max(1)
+}
+
 impl ProducerLimit {
-    /// Whether a leader may append a client's batch.
+    /// Whether a leader may append a client's batch. The shard has `partitions` replicas.
     pub(crate) fn admits(
         &mut self,
         group: GroupId,
         producers: &ProducerStates,
         batch: ProducerStamp,
         thresholds: &Thresholds,
+        partitions: usize,
     ) -> bool {
         if producers.current(batch.id).is_some() {
             return true;
         }
-        let is_full =
-            self.totals.states >= thresholds.producers_max && producers.len() > self.reserve;
+        let is_full = self.totals.states >= thresholds.producers_ceiling()
+            || self.totals.states >= thresholds.producers_max
+                && producers.len_with_assigned() > reserve(thresholds, partitions);
         if is_full {
             let id = (self.refusing.len() < REFUSALS_MAX).then_some(batch.id);
             let sequence = id.map_or(0, |_| batch.base_sequence);
@@ -119,7 +126,7 @@ impl<D: Disk> Shard<D> {
     pub fn limit_producers(&mut self, now: Tick) -> Duration {
         let (limit, thresholds) = (&mut self.producer_limit, self.disk.thresholds());
         let partitions = self.replicas.len();
-        limit.reserve = thresholds.producers_max / 4 / partitions.max(1);
+        let reserve = reserve(thresholds, partitions);
         limit.refusing.retain(|_, (_, checks)| {
             *checks -= 1;
             *checks > 0
@@ -131,8 +138,7 @@ impl<D: Disk> Shard<D> {
         for (at, replica) in self.replicas.values_mut().enumerate() {
             let producers = replica.log.producers_mut();
             let before = producers.len();
-            if is_crowded && at >= sweep_from && swept < SWEPT_STATES_MAX && before > limit.reserve
-            {
+            if is_crowded && at >= sweep_from && swept < SWEPT_STATES_MAX && before > reserve {
                 producers.expire(now, PRODUCER_RECENT_MS);
                 limit.totals.evicted_idle += (before - producers.len()) as u64;
                 swept += before;
@@ -140,7 +146,7 @@ impl<D: Disk> Shard<D> {
                     limit.sweep_from = at + 1;
                 }
             }
-            states += producers.len();
+            states += producers.len_with_assigned();
             fullest = fullest.max(Some((before, replica.id)));
         }
         limit.totals.states = states;

@@ -188,6 +188,14 @@ impl ProducerStates {
         self.appended.len()
     }
 
+    /// Number of producers, including those whose first batch has offsets and is not appended yet.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn len_with_assigned(&self) -> usize {
+        let ids = self.assigned.keys();
+        self.len() + ids.filter(|id| !self.appended.contains_key(id)).count()
+    }
+
     /// Whether there is no producer.
     #[must_use]
     pub fn is_empty(&self) -> bool {

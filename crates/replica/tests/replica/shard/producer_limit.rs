@@ -111,3 +111,55 @@ fn a_start_with_less_memory_keeps_the_newest_producers_and_open_transactions() {
         assert_eq!(write(&mut node, busy, 199, 0), Ok(199));
     }
 }
+
+/// Each producer sends its first batch, and the disk is not awaited.
+fn flood(node: &mut Node, group: GroupId, producers: std::ops::Range<i64>) {
+    for id in producers {
+        node.append(group, produced(&["v"], stamp(id, 0)));
+    }
+}
+
+#[test]
+fn partitions_that_are_created_between_two_checks_share_the_reserve() {
+    let (mut node, busy, _) = open(&SimDisk::new(1), 400);
+    fill(&mut node, busy, 400);
+    let added: Vec<_> = (0..18).map(|at| node.add(&format!("new-{at}"))).collect();
+    for group in added {
+        let accepted = (0..60).filter(|&id| write(&mut node, group, id, 0).is_ok());
+        assert_eq!(accepted.count(), 400 / 4 / 20 + 1);
+    }
+}
+
+#[test]
+fn a_leader_admits_no_producer_that_would_evict_a_recent_one() {
+    type Load = fn(&mut Node, GroupId);
+    let burst: Load = |node, quiet| flood(node, quiet, 0..99);
+    let slow_disk: Load = |node, quiet| {
+        for round in 0..9 {
+            flood(node, quiet, 11 * round..11 * (round + 1));
+            node.shard.limit_producers(NOW.tick);
+        }
+    };
+    let new_topics: Load = |node, _| {
+        for at in 0..30 {
+            let group = node.add(&format!("new-{at}"));
+            node.shard.limit_producers(NOW.tick);
+            flood(node, group, 0..5);
+            node.settle();
+        }
+    };
+    // The limit is 40, and a partition takes new producers until it is beyond its reserve of 5.
+    for (name, before, load, after) in [
+        ("a burst in flight", 40, burst, 46),
+        ("checks while the disk is slow", 20, slow_disk, 40),
+        ("topics that are filled one by one", 40, new_topics, 60),
+    ] {
+        let (mut node, busy, quiet) = open(&SimDisk::new(1), 40);
+        fill(&mut node, busy, before);
+        load(&mut node, quiet);
+        node.settle();
+        node.shard.limit_producers(NOW.tick);
+        assert_eq!(node.shard.producer_totals().states, after, "{name}");
+        assert_eq!(write(&mut node, busy, 1, 0), Ok(1), "a retry after {name}");
+    }
+}
