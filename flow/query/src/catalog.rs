@@ -69,10 +69,10 @@ pub trait Catalog: Send + Sync {
     async fn notices(&self) -> BTreeSet<String> {
         BTreeSet::new()
     }
-    /// Whether one of the tables that a query has opened [has new types](Table::has_new_types).
+    /// Returns the [retyped columns](Table::retyped_columns) of the tables that a query has opened.
     #[doc(hidden)]
-    fn has_new_types(&self) -> bool {
-        false
+    fn retyped_columns(&self) -> Vec<String> {
+        Vec::new()
     }
     /// Returns the listed tables that a query defines.
     #[doc(hidden)]
@@ -94,10 +94,10 @@ pub trait Table: Send + Sync {
     fn primary_key(&self) -> &[usize] {
         &[]
     }
-    /// Whether its scans have shown that other types fit it better. Their rows are still valid.
+    /// Returns the columns of text in which its scans have found numbers. Their rows are still valid.
     #[doc(hidden)]
-    fn has_new_types(&self) -> bool {
-        false
+    fn retyped_columns(&self) -> Vec<String> {
+        Vec::new()
     }
     /// Why it may be used only with the name of its schema.
     fn ambiguity(&self) -> Option<&str> {

@@ -19,9 +19,11 @@ use datafusion::sql::sqlparser::ast::{ObjectName, SetExpr, Statement};
 use flow_model::Value;
 use flow_model::Zone;
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::catalog::{DATABASE, DEFAULT_SCHEMA, TYPED_DATABASE, resolve};
+use crate::dialect::computed_columns::computed_columns;
 use crate::dialect::scales;
 use crate::erased::Erased;
 use crate::error::code;
@@ -49,6 +51,35 @@ pub(crate) enum ResultTypes {
     Printed,
     /// Those that any reader of Arrow takes.
     Portable,
+}
+
+/// Fails once a column turns out to hold numbers, if the plan computes with it as text.
+fn unless_retyped(
+    batches: BoxStream<'static, datafusion::error::Result<RecordBatch>>,
+    catalog: Arc<dyn Catalog>,
+    plan: LogicalPlan,
+) -> BoxStream<'static, datafusion::error::Result<RecordBatch>> {
+    let mut checked = 0;
+    // A filter may have dropped all rows with numbers, so the end is checked too.
+    let with_end = batches.map_ok(Some).chain(stream::iter([Ok(None)]));
+    let batches = with_end.try_filter_map(move |batch| {
+        let retyped = catalog.retyped_columns();
+        let computed = match std::mem::replace(&mut checked, retyped.len()) == retyped.len() {
+            true => Ok(BTreeSet::new()),
+            false => computed_columns(&plan),
+        };
+        std::future::ready(computed.and_then(|names| {
+            match retyped.iter().find(|it| names.contains(*it)) {
+                Some(name) => Err(Error::outdated(format!(
+                    "column `{name}` has numbers in a field that had only NULLs in the sample, and that the query took for text; \
+                    cast the field to BIGINT or DOUBLE PRECISION, or repeat the query in this session, which now infers its type"
+                ))
+                .into()),
+                None => Ok(batch),
+            }
+        }))
+    });
+    batches.boxed()
 }
 
 /// Runs the queries of a process, which share its memory limit.
@@ -186,6 +217,7 @@ impl Engine {
                 [] => plan?,
                 values => plan?.with_param_values(values.to_vec())?,
             };
+            let written = plan.clone();
             let plan = match types {
                 ResultTypes::Postgres => plan,
                 ResultTypes::Printed => self.with_types(plan, dialect::printed_type)?,
@@ -196,7 +228,7 @@ impl Engine {
             let all = match batches.try_next().await.map_err(Error::from) {
                 first
                     if retries < RETRIES_MAX
-                        && (attempt.catalog.has_new_types()
+                        && (!attempt.catalog.retyped_columns().is_empty()
                             || first.as_ref().is_err_and(|it| it.code == code::RETRY)) =>
                 {
                     retries += 1;
@@ -206,6 +238,7 @@ impl Engine {
                 Ok(None) => stream::empty().boxed(),
                 Err(error) => return Err(error),
             };
+            let all = unless_retyped(all, attempt.catalog, written);
             return Ok(Box::pin(RecordBatchStreamAdapter::new(schema, all)));
         }
     }

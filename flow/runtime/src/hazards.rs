@@ -1,8 +1,9 @@
 //! Finds where a job with PostgreSQL's semantics can differ from its query because it keeps the plan
 //! of release 0.5.0 or earlier. The planner finds the causes that a statement alone shows. The same
-//! analysis tells whether any job orders a field whose type is only a guess.
+//! analysis tells what any job does with a field whose type is only a guess.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use flow_expr::{Expr, ExprKind};
@@ -27,14 +28,18 @@ const SAFE_TERM_DIGITS: u8 = 26;
 const EQUALITIES: &[&str] = &["=", "<>", "IN", "IS DISTINCT FROM", "NULLIF"];
 const ORDERINGS: &[&str] = &["<", "<=", ">", ">=", "GREATEST", "LEAST"];
 /// The functions that return one of their arguments.
-const CHOICES: &[&str] = &["CASE", "COALESCE", "IF", "IFNULL", "NULLIF", "ITEM"];
+const CHOICES: &[&str] = &[
+    "CASE", "COALESCE", "IF", "IFNULL", "NULLIF", "ITEM", ONLY_VALUE,
+];
+/// Returns the value of a scalar subquery, which `min` has taken from its only row.
+const ONLY_VALUE: &str = "ONLY_VALUE";
 /// The functions that give the same for a `char(n)` as for its padded text.
 const FIT_FOR_PADDING: &[&str] = &["LIKE", "SIMILAR", "TRIM", "RTRIM", "BTRIM"];
 /// How the names of the functions start that ignore the case of a `citext`.
 const SEARCHES: &[&str] = &["LIKE", "SIMILAR", "REGEXP", "REPLACE", "SPLIT", "POSITION"];
 
 /// The topic and the name of an input's column.
-type Column = (String, String);
+pub(crate) type Column = (String, String);
 
 /// What is known about the values of an expression.
 #[derive(Clone, Default)]
@@ -47,10 +52,12 @@ struct Origin {
     digits: Option<u8>,
     /// Whether it can be NaN, or contain that.
     may_be_nan: bool,
+    /// If it is the result of `min` or `max`, the positions of the uses that this has added.
+    orderings: Range<usize>,
 }
 
 /// What a plan does with a column of text.
-enum Use {
+pub(crate) enum Use {
     Grouped,
     Ordered,
     /// It is compared with this constant.
@@ -59,8 +66,8 @@ enum Use {
     WithValue(Option<Column>),
     /// It is an argument of this function.
     Passed(String),
-    /// It is written to a table, whose readers take it for text.
-    Stored,
+    /// It is written to this sink, in this column of this type. The readers take it for text.
+    Stored(usize, usize, DataType),
 }
 
 /// PostgreSQL also reads a `uuid` with capitals, with braces or with other hyphens.
@@ -88,7 +95,7 @@ impl Use {
                 let other = other.as_ref().and_then(|it| types.get(it));
                 !own.has_one_spelling() || (is_padded && other != Some(own))
             }
-            Self::Stored => {
+            Self::Stored(..) => {
                 is_padded || matches!(own, S::Caseless | S::Enum(_) | S::Label | S::Interval)
             }
             Self::Passed(name) if is_padded => !FIT_FOR_PADDING.contains(&name.as_str()),
@@ -171,14 +178,14 @@ fn mistakes_nan(expr: &Expr, operands: &[Origin]) -> bool {
     meets_nan && !function.is_standard()
 }
 
-/// Returns the first of these columns of topics that a job of any release sorts or compares as text.
-pub(crate) fn ordered_as_text(job: &Job, columns: Vec<Column>) -> Option<Column> {
-    let uses = (!columns.is_empty()).then(|| Hazards::in_plan_of(job).uses)?;
-    let is_ordered = |column: &Column| {
-        uses.iter()
-            .any(|it| it.0 == *column && matches!(it.1, Use::Ordered))
+/// Returns what a job of any release does with the texts in its inputs. The job of a query has no
+/// stored definitions, which would tell its undeclared tables from the others.
+pub(crate) fn uses_of_text(job: &Job, is_query: bool) -> Vec<(Column, Use)> {
+    let undeclared = match is_query {
+        true => vec![true; job.plan.nodes.len()],
+        false => undeclared_nodes(job),
     };
-    columns.into_iter().find(is_ordered)
+    Hazards::in_plan_of(job, undeclared).uses
 }
 
 impl Hazards {
@@ -188,10 +195,10 @@ impl Hazards {
         if definitions.is_empty() || PinnedCatalog::new(definitions.clone()).has_exact_rules() {
             return Self::default();
         }
-        Self::in_plan_of(job)
+        Self::in_plan_of(job, undeclared_nodes(job))
     }
 
-    fn in_plan_of(job: &Job) -> Self {
+    fn in_plan_of(job: &Job, undeclared: Vec<bool>) -> Self {
         let (mut hazards, definitions) = (Self::default(), job.definitions());
         hazards.departs = job.plan.departs_from_query();
         let prefix = format!("read {TYPED_SCHEMA}/");
@@ -200,7 +207,7 @@ impl Hazards {
             hazards.captured.extend(topic.map(str::to_owned));
         }
         let mut origins = Vec::new();
-        for (node, is_undeclared) in job.plan.nodes.iter().zip(undeclared_nodes(job)) {
+        for (node, is_undeclared) in job.plan.nodes.iter().zip(undeclared) {
             let mut own = match is_undeclared {
                 true => hazards.visit(&job.plan, node, &origins),
                 false => Vec::new(),
@@ -267,9 +274,10 @@ impl Hazards {
                 let updates = plan.nodes[node.inputs[0]].updates;
                 return self.visit_keyed(keys, logic, updates, input);
             }
-            Operator::Sink(_) => {
-                for origin in &input {
-                    self.note(origin, &|| Use::Stored);
+            Operator::Sink(sink) => {
+                let columns = &plan.nodes[node.inputs[0]].columns;
+                for (at, (origin, column)) in input.iter().zip(columns).enumerate() {
+                    self.note(origin, &|| Use::Stored(*sink, at, column.data_type.clone()));
                 }
             }
             Operator::Start
@@ -353,6 +361,7 @@ impl Hazards {
         if call.distinct {
             self.note(&argument, &|| Use::Grouped);
         }
+        let first_ordering = self.uses.len();
         if matches!(call.reducer, R::Min | R::Max) {
             self.note(&argument, &|| Use::Ordered);
         }
@@ -366,6 +375,7 @@ impl Hazards {
         self.may_have_overflowed |= (sums || spreads) && is_large;
         Origin {
             is_small_integer: false,
+            orderings: first_ordering..self.uses.len(),
             // A sum of sums has no more terms than one sum.
             digits: (argument.digits).filter(|_| sums || matches!(call.reducer, R::Min | R::Max)),
             ..argument
@@ -394,6 +404,7 @@ impl Hazards {
         };
         let mut result = Origin {
             texts: Vec::new(),
+            orderings: 0..0,
             digits: digits_within(digits, &expr.data_type),
             may_be_nan: can_hold_nan(&expr.data_type)
                 && (parses || is_nan || origins.iter().any(|it| it.may_be_nan)),
@@ -406,6 +417,11 @@ impl Hazards {
             && let DataType::Row(fields) = &row.data_type
         {
             result.texts = origin.of_field(&fields[*at].name).texts;
+        }
+        if name == ONLY_VALUE {
+            for (_, how) in &mut self.uses[origins[0].orderings.clone()] {
+                *how = Use::Passed(ONLY_VALUE.to_owned());
+            }
         }
         let (orders, chooses) = (ORDERINGS.contains(&name), CHOICES.contains(&name));
         for (at, origin) in origins.iter().enumerate() {

@@ -9,6 +9,7 @@ pub mod change;
 mod connector_file;
 pub mod continuation;
 mod difference;
+mod guesses;
 pub mod handover;
 mod hazards;
 pub mod job;

@@ -15,6 +15,7 @@ mod candidates;
 mod cast;
 mod common_types;
 mod compiled;
+pub(crate) mod computed_columns;
 mod correlation;
 mod datetime;
 mod datum;

@@ -77,6 +77,8 @@ pub struct LiveCatalog {
     rights: Option<Arc<Rights>>,
     client: OnceCell<Arc<Client>>,
     delegate: Option<Delegate>,
+    /// The untyped fields of each topic, and of its typed table, when a query last asked for that.
+    untyped: Mutex<BTreeMap<(String, bool), Vec<String>>>,
 }
 
 impl LiveCatalog {
@@ -90,6 +92,7 @@ impl LiveCatalog {
             rights,
             client: OnceCell::new(),
             delegate: None,
+            untyped: Mutex::default(),
         })
     }
 
@@ -101,6 +104,7 @@ impl LiveCatalog {
             rights: None,
             client: OnceCell::new(),
             delegate: Some(delegate),
+            untyped: Mutex::default(),
         })
     }
 
@@ -127,6 +131,15 @@ impl LiveCatalog {
     pub async fn client(&self) -> Result<&Arc<Client>> {
         let connect = async || Ok(self.cluster.connect().await?.client);
         self.client.get_or_try_init(connect).await
+    }
+
+    /// Returns each topic with each field that had only NULLs when a query last asked for its table.
+    pub(crate) fn untyped(&self) -> Vec<(String, String)> {
+        let mut found = Vec::new();
+        for ((topic, _), names) in &*lock(&self.untyped) {
+            found.extend(names.iter().map(|it| (topic.clone(), it.clone())));
+        }
+        found
     }
 
     /// Looks up a table.
@@ -291,7 +304,13 @@ impl Catalog for LiveCatalog {
         name: &str,
         access: Access,
     ) -> Result<Option<String>, String> {
-        self.declaration(schema, name, access, |_| {})
+        self.declaration(schema, name, access, |table| {
+            let key = (name.to_owned(), schema == Some(TYPED_SCHEMA));
+            match table.untyped.is_empty() {
+                true => lock(&self.untyped).remove(&key),
+                false => lock(&self.untyped).insert(key, table.untyped.to_vec()),
+            };
+        })
     }
 
     fn iceberg_table(&self, options: &Options) -> Result<Option<String>, String> {

@@ -15,7 +15,7 @@ const REGISTRY: &str = "registry";
 pub(super) const RULES: &str = "rules";
 pub(super) const EXACT: &str = "exact";
 const PADDING: &str = "padding";
-/// Before a topic and its question, the entry whose lines name the fields that are text for lack of values.
+/// Before a topic and its question, the entry with a JSON array of the fields that are text for lack of values.
 const UNTYPED: &str = "untyped ";
 
 /// Returns the key under which a job stores the definition of a table.
@@ -102,7 +102,8 @@ impl PinnedCatalog {
         let mut found = Vec::new();
         for (key, names) in definitions {
             if let Some((topic, _)) = key.strip_prefix(UNTYPED).and_then(|it| it.split_once(' ')) {
-                found.extend(names.lines().map(|it| (topic.to_owned(), it.to_owned())));
+                let names: Vec<String> = serde_json::from_str(names).unwrap_or_default();
+                found.extend(names.into_iter().map(|it| (topic.to_owned(), it)));
             }
         }
         found
@@ -184,7 +185,8 @@ impl Catalog for PinnedCatalog {
         let stored = self.stored.get(&key).cloned();
         lock(&self.used).extend(stored.map(|names| (key.clone(), names)));
         let note = |table: &Current| {
-            let names = Some(table.untyped.join("\n")).filter(|it| !it.is_empty());
+            let names = serde_json::to_string(&table.untyped).ok();
+            let names = names.filter(|_| !table.untyped.is_empty());
             lock(&self.used).extend(names.map(|it| (key, it)));
         };
         let ask = |live: &LiveCatalog| live.declaration(schema, name, access, note);

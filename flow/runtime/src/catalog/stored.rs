@@ -173,6 +173,9 @@ pub struct Caveats {
     /// Whether it has rounded a decimal to zero, or to a few digits, that PostgreSQL keeps.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_lost_digits: bool,
+    /// Whether it has written a number to a column that is text only for lack of values in its sample.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_numbers_as_text: bool,
     /// The losses by compaction that the job has not ruled out.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub suspected_losses: Vec<String>,

@@ -28,7 +28,7 @@ use crate::state::follower::Follower;
 use crate::state::held_rows::HeldRows;
 use crate::state::journal::{self, Journal, Request};
 use crate::state::lineage::{Lineage, Pairing, Positions, SinkRecord};
-use crate::state::lost_digits;
+use crate::state::marks::Mark;
 use crate::state::pages::{entries, pages};
 use crate::state::savepoints::rows_id;
 pub use crate::state::savepoints::{Description, Savepoint};
@@ -168,7 +168,7 @@ impl Taker<'_> {
         let states = lineage.states.iter().map(|it| it.prefix.to_vec());
         let prefixes = states
             .chain(SOURCE_PREFIXES.map(<[u8]>::to_vec))
-            .chain([lost_digits::key()])
+            .chain(Mark::ALL.map(Mark::key))
             .map(|it| (&store, it))
             .chain(sinks.keys().map(|it| (&rows, rows_prefix(*it))));
         let mut writer = runtime.block_on(self.savepoint.writer(client))?;

@@ -14,6 +14,7 @@ use super::{BadRecord, JobStatus};
 use crate::catalog::Outputs;
 use crate::catalog::stored::Caveats;
 use crate::retention::Warnings;
+use crate::state::marks::Mark;
 
 /// What a job's thread shares with its handle.
 #[derive(Default)]
@@ -60,6 +61,14 @@ impl Control {
                 .update(|it| *caveat(&mut it.caveats) = value)
                 .await;
         }
+    }
+
+    pub(crate) async fn announce_mark(&self, mark: Mark, is_set: bool) {
+        let caveat: fn(&mut Caveats) -> &mut bool = match mark {
+            Mark::LostDigits => |it| &mut it.has_lost_digits,
+            Mark::NumbersAsText => |it| &mut it.has_numbers_as_text,
+        };
+        self.announce(caveat, is_set).await;
     }
 
     pub(crate) fn set_suspected_losses(&self, losses: Vec<String>) {

@@ -71,8 +71,9 @@ pub(super) async fn open(
             // The job adds a missing total once it has restored its state.
             computes_otherwise: hazards.computes_otherwise(),
             compares_as_text,
-            // The job corrects this once it has restored its state.
+            // The job corrects these two once it has restored its state.
             has_lost_digits: earlier.as_ref().is_some_and(|it| it.has_lost_digits),
+            has_numbers_as_text: earlier.as_ref().is_some_and(|it| it.has_numbers_as_text),
             incomplete: Some(STARTING.to_owned()),
             has_set_aside: match earlier {
                 Some(earlier) => earlier.has_set_aside,

@@ -27,11 +27,12 @@ use super::recorder::Recorder;
 use super::spill::{EpochMemory, free_in_background};
 use super::stored_keys::Holders;
 use super::sweeper::Sweeper;
+use crate::guesses::StoredGuesses;
 use crate::handover::replay::Replay;
 use crate::handover::stored;
 use crate::hazards::Hazards;
 use crate::job::{Control, Job, JobStatus, Phase};
-use crate::state::lost_digits;
+use crate::state::marks::Mark;
 use crate::state::owner::Owner;
 use crate::state::version::Destination;
 
@@ -81,8 +82,8 @@ pub(super) struct Pipeline<'a> {
     reported: Instant,
     /// The value of [`stored::RELEASING`].
     was_releasing: bool,
-    /// Whether the state has the mark of [`lost_digits`].
-    has_lost_digits: bool,
+    /// The marks that the state has.
+    marks: Vec<Mark>,
     /// Whether the last submitted epoch may lack a total, if the notice about the rules of release
     /// 0.5.0 depends on that.
     lacks_total: Option<bool>,
@@ -154,6 +155,7 @@ impl<'a> Pipeline<'a> {
                 sinks,
                 rows: 0,
                 has_lost_digits: job.has_lost_digits.clone(),
+                guesses: StoredGuesses::of(job),
                 replay: None,
                 recorder: Recorder::start(&job.plan, context, &holdback),
                 holdback,
@@ -161,7 +163,7 @@ impl<'a> Pipeline<'a> {
             load: Load::new(&job.plan).with_states_of(job.operators.dataflow.as_deref()),
             dropped: DroppedRows::new(&job.name),
             was_releasing: stored::checkpoints(&store).get(stored::RELEASING)? == Some(true),
-            has_lost_digits: lost_digits::is_marked(&store)?,
+            marks: Mark::all_in(&store)?,
             committer,
             store,
             memory,
@@ -262,8 +264,10 @@ impl<'a> Pipeline<'a> {
         self.cache.bytes_at_start = self.engine.cache_bytes();
         if self.goal.is_none() {
             self.boundaries.learn_from_last_run(control);
-            self.runtime
-                .block_on(control.announce(|it| &mut it.has_lost_digits, self.has_lost_digits));
+            for mark in Mark::ALL {
+                let is_set = self.marks.contains(&mark);
+                self.runtime.block_on(control.announce_mark(mark, is_set));
+            }
             self.announce_total(control);
         }
         self.publish(control, false);
@@ -623,6 +627,16 @@ impl<'a> Pipeline<'a> {
             || self.engine.cache_bytes() > self.cache.bytes_at_start + self.memory.state_growth()
     }
 
+    /// Returns the marks that the results so far need, and that the state lacks.
+    fn new_marks(&self) -> Vec<Mark> {
+        let is_due = |mark: &Mark| match mark {
+            _ if self.marks.contains(mark) => false,
+            Mark::LostDigits => self.engine.has_lost_digits(),
+            Mark::NumbersAsText => self.outputs.guesses.has_numbers,
+        };
+        Mark::ALL.into_iter().filter(is_due).collect()
+    }
+
     fn end_epoch(&mut self, is_last: bool, control: &Control) -> Result<()> {
         let changes = self.engine.finish_epoch(clock::now_ms())?;
         self.outputs.drain(&mut self.engine, &mut self.load)?;
@@ -632,7 +646,7 @@ impl<'a> Pipeline<'a> {
             return memory.send_part(changes, engine);
         }
         self.inputs.check_definitions()?;
-        let loses_digits = !self.has_lost_digits && self.engine.has_lost_digits();
+        let new_marks = self.new_marks();
         // Readers learn of a loss before the results that it concerns pass for complete.
         if self.goal.is_none() {
             control.set_suspected_losses(self.inputs.suspected_losses());
@@ -640,9 +654,8 @@ impl<'a> Pipeline<'a> {
                 self.runtime
                     .block_on(control.announce(|it| &mut it.has_set_aside, true));
             }
-            if loses_digits {
-                self.runtime
-                    .block_on(control.announce(|it| &mut it.has_lost_digits, true));
+            for mark in &new_marks {
+                self.runtime.block_on(control.announce_mark(*mark, true));
             }
         }
         // A job that is never idle reports the outcome of its previous commit here.
@@ -682,9 +695,9 @@ impl<'a> Pipeline<'a> {
             self.committer.has_late_rows =
                 self.engine.operators().iter().any(|it| it.late_rows > 0);
         }
-        if loses_digits {
-            self.has_lost_digits = true;
-            lost_digits::mark(&mut epoch, true);
+        for mark in new_marks {
+            self.marks.push(mark);
+            mark.set(&mut epoch, true);
         }
         self.checkpoint_handover(&mut epoch);
         self.sweeper.sweep(&self.store, &mut epoch)?;

@@ -26,8 +26,8 @@ use crate::state::changelog::Changelog;
 use crate::state::direct::DirectProducers;
 use crate::state::held_rows::{self, HeldRows};
 use crate::state::lineage::SinkRecord;
-use crate::state::lost_digits;
 use crate::state::manifest::Manifest;
+use crate::state::marks::Mark;
 use crate::state::matching::{Reading, Treatment};
 use crate::state::owner::Owner;
 use crate::state::pages::{SMALL_PAGE_BYTES, pages, value};
@@ -90,7 +90,7 @@ impl Switch<'_> {
         draft.check_rows(change)?;
         draft.compare_changes()?;
         self.record_keys(draft)?;
-        self.mark_lost_digits(draft, &mut last)?;
+        self.pass_on_marks(draft, &mut last)?;
 
         let stale = self.manifest_with_stale_sinks()?;
         runtime.block_on(self.changelog.commit_manifest(stale))?;
@@ -113,21 +113,21 @@ impl Switch<'_> {
         finished.map_err(|error| Error::Interrupted(error.to_string()))
     }
 
-    /// Gives the job the draft's mark, which comes from its replay or its savepoint. The job keeps its
+    /// Gives the job the draft's marks, which come from its replay or its savepoint. The job keeps its
     /// own unless a replay has replaced all results.
-    fn mark_lost_digits(&self, draft: &Draft<'_>, last: &mut Epoch) -> Result<()> {
+    fn pass_on_marks(&self, draft: &Draft<'_>, last: &mut Epoch) -> Result<()> {
         let mut treatments = self.change.matched().sinks.iter().map(|it| it.treatment);
         let replaces_all = self.change.savepoint.is_none()
             && treatments.all(|it| matches!(it, Treatment::Repaired | Treatment::Filled));
-        if lost_digits::is_marked(&draft.store)? {
-            lost_digits::mark(last, true);
-            let announced = self
-                .setting
-                .control
-                .announce(|it| &mut it.has_lost_digits, true);
-            self.context.runtime.block_on(announced);
-        } else if replaces_all && lost_digits::is_marked(self.store)? {
-            lost_digits::mark(last, false);
+        let (of_draft, own) = (Mark::all_in(&draft.store)?, Mark::all_in(self.store)?);
+        for mark in Mark::ALL {
+            if of_draft.contains(&mark) {
+                mark.set(last, true);
+                let announced = self.setting.control.announce_mark(mark, true);
+                self.context.runtime.block_on(announced);
+            } else if replaces_all && own.contains(&mark) {
+                mark.set(last, false);
+            }
         }
         Ok(())
     }

@@ -11,7 +11,6 @@ use thalweg_client::{Client, TopicPartition};
 
 use super::Script;
 use crate::catalog::{LiveCatalog, PinnedCatalog};
-use crate::hazards::ordered_as_text;
 use crate::job::Job;
 use crate::result_topics;
 use crate::state::changelog;
@@ -132,15 +131,7 @@ impl Script {
         self.bundle.tables = definitions;
         job.operators.bundle = self.bundle.clone();
 
-        // A job keeps the guessed type, and would order 9 after 100.
-        if let Some((topic, field)) =
-            ordered_as_text(&job, PinnedCatalog::untyped(&self.bundle.tables))
-        {
-            return Err(format!(
-                "field `{field}` of topic '{topic}' had only NULLs when it was sampled for this job, so its order is not known; cast it to the type of its values, such as BIGINT or TEXT"
-            )
-            .into());
-        }
+        job.check_guesses()?;
         job.check_credentials(&live.cluster)?;
         let client = wait(live.client())?;
         wait(result_topics::check_new(client, &live.cluster, &job))?;

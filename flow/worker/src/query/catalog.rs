@@ -558,10 +558,10 @@ impl Catalog for QueryCatalog {
         opened.get_or_try_init(open).await.cloned()
     }
 
-    fn has_new_types(&self) -> bool {
+    fn retyped_columns(&self) -> Vec<String> {
         let found = lock(&self.found);
-        let mut opened = found.values().filter_map(|it| it.0.opened.get());
-        opened.any(|it| it.has_new_types())
+        let opened = found.values().filter_map(|it| it.0.opened.get());
+        opened.flat_map(|it| it.retyped_columns()).collect()
     }
 
     async fn notices(&self) -> BTreeSet<String> {

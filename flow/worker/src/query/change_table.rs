@@ -353,6 +353,10 @@ impl Table for ChangeTable {
         &self.table.primary_key
     }
 
+    fn retyped_columns(&self) -> Vec<String> {
+        self.untyped.retyped(&self.fields)
+    }
+
     fn with_record_columns(&self) -> Option<Arc<dyn Table>> {
         let mut table = Some(self.table.clone()).filter(|it| !it.primary_key.is_empty())?;
         table.columns.truncate(self.fields.len());

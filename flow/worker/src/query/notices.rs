@@ -87,11 +87,11 @@ pub(super) async fn states_after_backfill(client: &Client, topic: &str) -> Resul
 /// The kinds of caveats that a table has. A job that has only stopped is none of them, since it leaves the
 /// rows at least as current as they were at a query's start.
 #[derive(Clone, Copy)]
-pub(super) struct Defects([bool; 7]);
+pub(super) struct Defects([bool; 8]);
 
 impl Defects {
     pub(super) fn of<'a>(caveats: impl Iterator<Item = &'a Caveats>) -> Self {
-        let mut kinds = [false; 7];
+        let mut kinds = [false; 8];
         for it in caveats {
             kinds[0] |= it.incomplete.is_some();
             kinds[1] |= it.has_set_aside;
@@ -100,6 +100,7 @@ impl Defects {
             kinds[4] |= !it.suspected_losses.is_empty();
             kinds[5] |= it.computes_otherwise || it.compares_as_text;
             kinds[6] |= it.has_lost_digits;
+            kinds[7] |= it.has_numbers_as_text;
         }
         Self(kinds)
     }
@@ -307,6 +308,7 @@ impl Chain {
                 computes_otherwise,
                 compares_as_text,
                 has_lost_digits,
+                has_numbers_as_text,
                 suspected_losses,
             } = caveats;
             notices.extend(incomplete.map(|it| {
@@ -352,6 +354,13 @@ impl Chain {
                 format!(
                     "table `{table}` may differ from its query, because {job} {DIGITS_LOST}; \
                     this notice lasts until that job is rebuilt: {DIGITS_REMEDY}"
+                )
+            }));
+            notices.extend(has_numbers_as_text.then(|| {
+                format!(
+                    "table `{table}` may differ from its query, because {job} stores numbers as text, where 9 comes after 100, in a \
+                    field that had only NULLs when it was created; replace its query with one that casts the field to BIGINT, \
+                    DOUBLE PRECISION or TEXT"
                 )
             }));
             notices.extend(suspected_losses.iter().map(|it| {

@@ -1,5 +1,5 @@
 //! Notices when a field that is text only because the sample had no value for it turns out to hold
-//! numbers. Those have another order, so a query starts over unless it has returned rows.
+//! numbers. Those have another order, so the query starts over, or fails if it has returned rows that depend on it.
 
 use std::sync::{Arc, Mutex};
 
@@ -13,8 +13,11 @@ use thalweg_client::Fetched;
 #[derive(Default)]
 pub(super) struct Untyped {
     sample: Arc<Mutex<Sample>>,
+    fields: Vec<UntypedField>,
     /// Those for which the query has not met a value yet.
     unmet: Mutex<Vec<UntypedField>>,
+    /// Whether the columns are those within `after` in the sample's change events.
+    is_in_events: bool,
 }
 
 /// Whether a value has anything but NULLs at the path, in any element of the arrays on the way.
@@ -31,7 +34,7 @@ fn has_value(value: &Value, data_type: &DataType, path: &[usize]) -> bool {
 }
 
 /// Whether the field at the path has numbers.
-pub(super) fn is_number(data_type: &DataType, path: &[usize]) -> bool {
+fn is_number(data_type: &DataType, path: &[usize]) -> bool {
     match (data_type, path) {
         (DataType::Array(element), _) => is_number(element, path),
         (DataType::Row(fields), [at, rest @ ..]) => {
@@ -42,11 +45,31 @@ pub(super) fn is_number(data_type: &DataType, path: &[usize]) -> bool {
 }
 
 impl Untyped {
-    pub(super) fn new(sample: &Arc<Mutex<Sample>>, fields: Vec<UntypedField>) -> Arc<Self> {
+    pub(super) fn new(
+        sample: &Arc<Mutex<Sample>>,
+        fields: Vec<UntypedField>,
+        is_in_events: bool,
+    ) -> Arc<Self> {
         Arc::new(Self {
             sample: Arc::clone(sample),
-            unmet: Mutex::new(fields),
+            unmet: Mutex::new(fields.clone()),
+            fields,
+            is_in_events,
         })
+    }
+
+    /// Returns the names of the columns in which such a field has numbers. Any query may have found them.
+    pub(super) fn retyped(&self, columns: &[Field]) -> Vec<String> {
+        if self.fields.is_empty() {
+            return Vec::new();
+        }
+        let current = lock(&self.sample).json_fields();
+        let row = match current.iter().find(|it| it.name == "after") {
+            Some(after) if self.is_in_events => after.data_type.clone(),
+            _ => DataType::Row(current.into()),
+        };
+        let numbers = self.fields.iter().filter(|it| is_number(&row, &it.path));
+        numbers.map(|it| columns[it.path[0]].name.clone()).collect()
     }
 
     /// Whether the column is or contains such a field.
@@ -61,11 +84,11 @@ impl Untyped {
         rows: impl Iterator<Item = &'a [Value]> + Clone,
         fields: &[Field],
     ) -> Result<()> {
-        let mut met = lock(&self.unmet).clone();
-        met.retain(|it| {
+        let is_met = |it: &&UntypedField| {
             let (at, rest) = (it.path[0], &it.path[1..]);
             (rows.clone()).any(|row| has_value(&row[at], &fields[at].data_type, rest))
-        });
+        };
+        let met = Vec::from_iter(lock(&self.unmet).iter().filter(is_met).cloned());
         if !met.is_empty() {
             lock(&self.sample).learn(chunk)?;
             lock(&self.unmet).retain(|it| !met.contains(it));

@@ -223,6 +223,8 @@ fn numbers_outside_the_sample_or_not_finite_keep_their_order() {
     view("max(a) AS a").fails_with(refusal);
     view("array_agg(x ORDER BY a) AS a").fails_with(refusal);
     view("count(*) FILTER (WHERE (b).c > '5') AS n").fails_with("field `b.c` of topic 't'");
+    let streamed = "SELECT max(a) FROM t /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */";
+    flow("sql -f job.sql", streamed).fails_with(refusal);
     let casts = "max(CAST(a AS BIGINT)) AS a, max(CAST(s AS TEXT)) AS s";
     view(casts).succeeds();
     let unordered = "CREATE TABLE u AS SELECT string_agg(s, ',' ORDER BY x) AS s
@@ -262,6 +264,44 @@ fn numbers_outside_the_sample_or_not_finite_keep_their_order() {
         let found = flow("sql -f job.sql -o csv", query).succeeds();
         assert_eq!(found, format!("r\n{expected}\n"), "{query}");
     }
+}
+
+#[test]
+fn a_query_that_has_returned_rows_never_compares_later_numbers_as_text() {
+    let (broker, workspace) = (Broker::start(), Workspace::new(""));
+    broker.create("t", 1);
+    let padding = "x".repeat(300);
+    let values = Vec::from_iter((0..22_000).map(|id| {
+        let a = if id == 20_000 { "100" } else { "null" };
+        format!(r#"{{"id":{id},"a":{a},"b":{{"c":{a}}},"p":"{padding}"}}"#)
+    }));
+    for part in values.chunks(1000) {
+        broker.send(batches("t", 0, part.iter().map(|it| record(it))));
+    }
+    let query = |sql: &str| {
+        workspace.write("query.sql", sql);
+        workspace.flow(&format!("sql -f query.sql -o csv -b {}", broker.address))
+    };
+    let filtered = |test: &str| format!("SELECT id FROM t WHERE id < 10000 OR {test}");
+    query(&filtered("a > '5'")).fails_with("column `a` has numbers");
+    query(&filtered("(b).c > '5'")).fails_with("column `b` has numbers");
+    query("SELECT id FROM (SELECT id, a AS z FROM t) s WHERE z IS NULL OR z > '5'")
+        .fails_with("column `a` has numbers");
+    for test in [
+        "CAST(a AS BIGINT) > 5",
+        "(b).c::double precision > 5",
+        "a IS NOT NULL",
+    ] {
+        let rows = query(&filtered(test)).succeeds();
+        assert!(rows.ends_with("\n9999\n20000\n"), "{test}");
+    }
+    let all = query("SELECT * FROM t WHERE p <> ''").succeeds();
+    assert!(all.lines().nth(20_001).unwrap().starts_with("20000,100,"));
+
+    let server = workspace.flow(&format!("serve -b {}", broker.address));
+    let (url, sql) = (url(&server, "postgresql"), filtered("a > '5'"));
+    psql(&url, &sql).fails_with("repeat the query in this session");
+    assert!(psql(&url, &sql).succeeds().ends_with("\n9999\n20000\n"));
 }
 
 #[test]

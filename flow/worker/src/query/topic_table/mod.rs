@@ -10,7 +10,7 @@ use flow_kafka::table::{TableFormat, registry};
 use flow_model::{DataType, Field, Need, SourceType, Value};
 use flow_plan::Column;
 use flow_query::{Chunk, Rows, Scan, Table};
-use flow_runtime::catalog::sample::{Sample, UntypedField};
+use flow_runtime::catalog::sample::Sample;
 use flow_runtime::catalog::topic::{TIMESTAMP, TopicDefinition};
 use flow_runtime::catalog::{Rights, lock};
 use flow_sql::{KEY_COLUMN, ROW_PER_RECORD};
@@ -25,7 +25,7 @@ use super::change_table::{ChangeTable, SharedCopy};
 use super::job_table::with_way_around;
 use super::reading::Reading;
 use super::row_store::LazyStore;
-use super::untyped::{self, Untyped};
+use super::untyped::Untyped;
 use scan::TopicScan;
 
 /// Types are inferred from about this many records at each end of a topic.
@@ -58,8 +58,6 @@ pub(super) struct TopicTable {
     ambiguity: Option<String>,
     /// The number of the first fields that were inferred from JSON values.
     sampled_width: usize,
-    /// Those of them, at any depth, that had only NULLs in the sample.
-    guessed: Vec<UntypedField>,
     untyped: Arc<Untyped>,
     typed: Option<Arc<dyn Table>>,
 }
@@ -96,7 +94,6 @@ impl TopicTable {
                 source_types: Default::default(),
                 ambiguity: None,
                 sampled_width: 0,
-                guessed: Vec::new(),
                 untyped: Arc::default(),
                 typed: None,
             })
@@ -109,7 +106,7 @@ impl TopicTable {
             Some(table) => Some(Arc::new(ChangeTable::new(
                 table,
                 definition.source_types,
-                Untyped::new(&learned.sample, definition.untyped_in_rows),
+                Untyped::new(&learned.sample, definition.untyped_in_rows, true),
                 learned.rows.clone(),
                 Arc::clone(&reading),
                 Arc::clone(store),
@@ -122,8 +119,7 @@ impl TopicTable {
         Ok(Self {
             typed,
             ambiguity: definition.ambiguity,
-            untyped: Untyped::new(&learned.sample, definition.untyped.clone()),
-            guessed: definition.untyped,
+            untyped: Untyped::new(&learned.sample, definition.untyped, false),
             sampled_width: if definition.is_sampled {
                 definition.value_width
             } else {
@@ -207,13 +203,10 @@ impl Table for TopicTable {
         self.typed.clone()
     }
 
-    fn has_new_types(&self) -> bool {
-        !self.guessed.is_empty() && {
-            let current = DataType::Row(lock(&self.learned.sample).json_fields().into());
-            self.guessed
-                .iter()
-                .any(|it| untyped::is_number(&current, &it.path))
-        }
+    fn retyped_columns(&self) -> Vec<String> {
+        let typed = self.typed.iter().flat_map(|it| it.retyped_columns());
+        let own = self.untyped.retyped(&self.fields);
+        own.into_iter().chain(typed).collect()
     }
 
     fn ambiguity(&self) -> Option<&str> {

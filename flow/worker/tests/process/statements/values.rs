@@ -1,6 +1,7 @@
 //! Queries and views of captured values, beside the same statements in their PostgreSQL.
 
 use super::Cluster;
+use crate::broker::{batches, record};
 use crate::connectors::postgres::{Connection, Postgres};
 use crate::harness::wait_until;
 
@@ -136,6 +137,47 @@ fn captured_values_keep_their_meaning_in_queries_and_views() {
     let cluster = cluster.restarted();
     theirs.sql("INSERT INTO t (id, c) VALUES (6, 'paid')");
     cluster.becomes_with_notice("SELECT id FROM v0 ORDER BY id", "1\n3\n6\n", advice);
+}
+
+#[test]
+fn a_view_that_stores_numbers_as_text_tells_its_readers_until_it_casts_them() {
+    let (cluster, notice) = (Cluster::start(""), "stores numbers as text");
+    cluster.broker.create("t", 1);
+    let send = |cluster: &Cluster, id: u32, a: &str, c: &str| {
+        let value = format!(r#"{{"id":{id},"a":{a},"b":[{{"c":{c},"d":"7"}}]}}"#);
+        cluster.broker.send(batches("t", 0, [record(&value)]));
+    };
+    send(&cluster, 1, "null", "null");
+    for (name, query) in [
+        ("plain", "SELECT id, a FROM t"),
+        ("above", "SELECT max(a) AS a FROM plain"),
+        ("nested", "SELECT id, b FROM t"),
+        ("picked", "SELECT (SELECT a FROM t WHERE id = 3) AS a"),
+    ] {
+        let statement = format!("CREATE MATERIALIZED VIEW {name} AS {query}");
+        cluster.psql(&statement).succeeds();
+    }
+    send(&cluster, 2, "9", r#""nine""#);
+    send(&cluster, 3, "100", "null");
+    cluster.becomes("SELECT count(*) FROM nested", "3\n");
+    cluster.becomes_with_notice("SELECT a FROM above", "9\n", notice);
+    cluster.becomes_with_notice("SELECT a FROM picked", "100\n", notice);
+
+    let cluster = cluster.restarted();
+    send(&cluster, 4, "null", "5");
+    cluster.becomes_with_notice("SELECT count(*) FROM nested", "4\n", notice);
+    cluster.becomes_with_notice("SELECT count(*), max(a) FROM plain", "4|9\n", notice);
+
+    let query = "SELECT id, CAST(a AS BIGINT) AS a FROM t";
+    let statement = format!("CREATE OR REPLACE MATERIALIZED VIEW plain AS {query}");
+    cluster.psql(&statement).succeeds();
+    cluster.becomes("SELECT count(*), max(a) FROM plain", "4|100\n");
+    cluster.becomes("SELECT a FROM above", "100\n");
+
+    let query = "SELECT (SELECT CAST(a AS TEXT) FROM t WHERE id = 3) AS a";
+    let statement = format!("CREATE OR REPLACE MATERIALIZED VIEW picked AS {query}");
+    cluster.psql(&statement).succeeds();
+    cluster.becomes("SELECT a FROM picked", "100\n");
 }
 
 #[test]
