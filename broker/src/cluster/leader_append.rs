@@ -120,8 +120,13 @@ impl Cluster {
         if route.as_ref().is_some_and(|route| route.is_view()) {
             return Err("it is a view".to_owned());
         }
-        let group = route.and_then(|route| route.group(partition));
+        let group = route.as_ref().and_then(|route| route.group(partition));
         let group = group.ok_or("this node has no replica of the partition")?;
+        // Dead letters must not take the last space of a disk, which is for the internal topics.
+        if route.is_some_and(|route| !route.is_internal) {
+            let room = self.partitions.check_room(group, None);
+            room.map_err(|error| error.to_string())?;
+        }
         let wait = self
             .partitions
             .append(vec![(group, batch)], Origin::Coordinator, Acks::All);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use thalweg_log::GroupId;
 use thalweg_log::disk::RealDisk;
 use thalweg_model::batch::CheckedBatch;
-use thalweg_model::{LeaderEpoch, Offset};
+use thalweg_model::{LeaderEpoch, Offset, ProducerId};
 use thalweg_replica::{
     AccessError, Acks, AppendError, Appended, Deletion, Origin, Shard, Ticket, TierChange,
 };
@@ -129,6 +129,18 @@ fn is_retriable(error: &AppendError) -> bool {
 }
 
 impl Partitions {
+    /// Checks that a partition has room for a client's records that the broker appends itself.
+    ///
+    /// # Errors
+    /// Those of the shard's `check_room`.
+    pub(crate) fn check_room(
+        &self,
+        group: GroupId,
+        producer: Option<ProducerId>,
+    ) -> Result<(), AppendError> {
+        self.with_shard(|shard| shard.check_room(group, producer))
+    }
+
     /// Submits batches to their partitions in order. Await the results with [`AppendWait::wait`].
     pub(crate) fn append(
         &self,

@@ -50,7 +50,7 @@ pub(crate) fn store(client: &mut Client, name: &str, file: &str) {
     assert_eq!(stored.error_code, 0, "{:?}", stored.error_message);
 }
 
-fn records<T: AsRef<str>>(values: &[T], producer: Option<(i64, i32)>) -> Bytes {
+pub(crate) fn records<T: AsRef<str>>(values: &[T], producer: Option<(i64, i32)>) -> Bytes {
     let values = values
         .iter()
         .map(|value| value.as_ref().as_bytes().to_vec());

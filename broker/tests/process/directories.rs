@@ -21,7 +21,7 @@ use crate::trio::{COMBINED, TestCluster};
 const TOPICS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 /// Starts a node with these log directories. If it exits instead, the error is its log output.
-fn start(folders: &[&Path]) -> Result<Broker, String> {
+pub(crate) fn start(folders: &[&Path]) -> Result<Broker, String> {
     start_on(folders, next_port(), &[])
 }
 
@@ -45,7 +45,7 @@ fn start_on(folders: &[&Path], port: u16, settings: &[&str]) -> Result<Broker, S
 }
 
 /// The single-partition topics in each log directory, according to DescribeLogDirs.
-fn describe_log_dirs(client: &mut Client) -> Vec<(PathBuf, BTreeSet<String>)> {
+pub(crate) fn describe_log_dirs(client: &mut Client) -> Vec<(PathBuf, BTreeSet<String>)> {
     let response = client
         .call(&DescribeLogDirsRequest { topics: None }, 4)
         .unwrap();

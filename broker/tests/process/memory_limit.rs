@@ -9,6 +9,7 @@ use thalweg_model::{ErrorCode, ProducerEpoch, ProducerId};
 use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 use thalweg_wire::messages::{DescribeConfigsRequest, FetchRequest, ProduceRequest};
 
+use crate::chains;
 use crate::commands::cli;
 use crate::harness::{Broker, batch, env_number, eventually, fetch_request, produce_request};
 use crate::metrics::{ANY_PORT, MetricsPage};
@@ -187,4 +188,57 @@ fn short_lived_producers_stay_within_the_limit_across_a_restart() {
         client.produce("quiet", 0, records(1 << 40)).unwrap(),
         (0, 0)
     );
+}
+
+#[test]
+fn topics_with_transforms_refuse_new_producers_like_plain_ones() {
+    const TOPIC: i8 = 2;
+    let data = tempfile::tempdir().unwrap();
+    let broker = start(data.path());
+    cli(&broker, "topic create busy --partitions 100");
+    let mut client = broker.connect();
+    let topics = ["plain", "stateless", "stateful"];
+    let records =
+        |id, sequence| chains::records(&[format!("{id} {sequence}")], Some((id, sequence)));
+    for (topic, chain) in topics
+        .iter()
+        .zip(["", "regex-filter(regex: .)", "dedup(count: 9)"])
+    {
+        cli(&broker, &format!("topic create {topic} --partitions 1"));
+        assert_eq!(
+            client.set_config(TOPIC, topic, "produce.transforms", chain),
+            0
+        );
+        assert_eq!(client.produce(topic, 0, records(0, 0)).unwrap(), (0, 0));
+    }
+
+    let limit = MetricsPage::scrape(&broker).count("thalweg_producer_ids_limit");
+    let limit = i64::try_from(limit).unwrap();
+    for id in 0..=limit / 100 {
+        client
+            .call(&to_all("busy", 100, records(id, 0)), 9)
+            .unwrap();
+    }
+
+    // The reserve of a partition is less than this. The requests are pipelined, so that a chain
+    // gets many of them in one job.
+    let producers = 1..limit / 4 / 100 + 10;
+    let refused = ErrorCode::RequestTimedOut.code();
+    let stored = topics.map(|topic| {
+        for id in producers.clone() {
+            client
+                .send(&produce_request(topic, 0, records(id, 0)), 9)
+                .unwrap();
+        }
+        for _ in producers.clone() {
+            client.receive_response::<ProduceRequest>(9).unwrap();
+        }
+        let stored = client.read_all(topic, 0).unwrap().len();
+        let mut write = |id, sequence| client.produce(topic, 0, records(id, sequence)).unwrap();
+        assert_eq!(write(producers.end, 0).0, refused, "{topic}");
+        assert_eq!(write(1, 0), (0, 1), "a retry in {topic}");
+        assert_eq!(write(1, 1), (0, stored.try_into().unwrap()), "{topic}");
+        stored
+    });
+    assert_eq!(stored, [stored[0]; 3]);
 }

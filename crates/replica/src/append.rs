@@ -8,9 +8,9 @@ use thalweg_log::disk::Disk;
 use thalweg_log::producers::{
     CheckContext, Marker, Origin, ProducerError, ProducerStates, Verdict,
 };
-use thalweg_model::Offset;
 use thalweg_model::batch::{CheckedBatch, StoredBatch};
 use thalweg_model::defect::{self, Defect};
+use thalweg_model::{Offset, ProducerId};
 
 use crate::limits::{
     COALESCE_BELOW_BYTES, COALESCED_ENTRY_BYTES_MAX, ENTRY_OFFSETS_MAX, PENDING_BYTES_MAX,
@@ -106,7 +106,7 @@ impl<D: Disk> Shard<D> {
         }
 
         if is_disk_full {
-            return Err(AppendError::Write("the disk is full".to_owned()));
+            return Err(disk_full());
         }
 
         if let (Origin::Client { .. }, Some(stamp)) = (origin, batch.header().producer())
@@ -118,6 +118,11 @@ impl<D: Disk> Shard<D> {
         let stored = batch.assign(leader.next_offset, leader.epoch);
         if let Origin::Marker { raises_epoch } = origin {
             check_marker(producers, &stored, raises_epoch)?;
+        }
+        if let Some(stamp) = stored.header().producer()
+            && producers.current(stamp.id).is_none()
+        {
+            self.producer_limit.totals.states += 1;
         }
         replica.log.producers_mut().assign(&stored);
         leader.next_offset = stored.header().next_offset();
@@ -132,6 +137,41 @@ impl<D: Disk> Shard<D> {
         self.caching.note_change(replica);
         self.wake_for_append(group);
         self.queue(group);
+        Ok(())
+    }
+
+    /// Checks that there is disk space for a client's records, and memory for their producer if it
+    /// is new. [`Self::append`] does that only for [`Origin::Client`].
+    ///
+    /// The caller answers duplicates first, and keeps a producer's later batches from overtaking a
+    /// refused one. A partition that is not served here passes, because its append is refused.
+    ///
+    /// # Errors
+    /// The error that a client's append would get.
+    #[doc(hidden)]
+    pub fn check_room(
+        &mut self,
+        group: GroupId,
+        producer: Option<ProducerId>,
+    ) -> Result<(), AppendError> {
+        let Some(replica) = self
+            .replicas
+            .get(&group)
+            .filter(|it| it.serving().is_some())
+        else {
+            return Ok(());
+        };
+        if self.rejects_producers(group) {
+            return Err(disk_full());
+        }
+
+        let (limit, producers) = (&mut self.producer_limit, replica.log.producers());
+        if producer.is_some_and(|id| producers.current(id).is_none())
+            && limit.is_full(producers, self.disk.thresholds(), self.replicas.len())
+        {
+            limit.totals.refused += 1;
+            return Err(AppendError::Overloaded);
+        }
         Ok(())
     }
 
@@ -189,6 +229,10 @@ impl<D: Disk> Shard<D> {
             leader.add_waiter(appended.base..end, ticket, until, false);
         }
     }
+}
+
+fn disk_full() -> AppendError {
+    AppendError::Write("the disk is full".to_owned())
 }
 
 /// When an append is acknowledged. Coordinators wait only for the commit, because they could not

@@ -9,7 +9,7 @@
 //!   a partition keeps its states when new partitions make its share smaller.
 //! - Beyond 300,000, the oldest producers of the fullest partitions are evicted at once. It takes
 //!   states that this node does not refuse: those that it replicates or finds at a start, and those
-//!   of batches without [`Origin::Client`](crate::Origin::Client).
+//!   of offset commits and transaction markers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,7 +38,7 @@ const REFUSALS_MAX: usize = 50_000;
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProducerTotals {
-    /// The states at the last check, and those that leaders have admitted since.
+    /// The states at the last check, and those that leaders have added since.
     pub states: usize,
     /// States that were evicted after five idle minutes.
     pub evicted_idle: u64,
@@ -66,6 +66,20 @@ fn reserve(thresholds: &Thresholds, partitions: usize) -> usize {
 }
 
 impl ProducerLimit {
+    /// Whether a partition has no room for another producer. The shard has `partitions` replicas.
+    pub(crate) fn is_full(
+        &self,
+        producers: &ProducerStates,
+        thresholds: &Thresholds,
+        partitions: usize,
+    ) -> bool {
+        let reserve = reserve(thresholds, partitions);
+        // The last count visits every producer in flight, which a flood of refusals must not do.
+        self.totals.states >= thresholds.producers_ceiling()
+            || self.totals.states >= thresholds.producers_max
+                && (producers.len() > reserve || producers.len_with_assigned() > reserve)
+    }
+
     /// Whether a leader may append a client's batch. The shard has `partitions` replicas.
     pub(crate) fn admits(
         &mut self,
@@ -78,9 +92,7 @@ impl ProducerLimit {
         if producers.current(batch.id).is_some() {
             return true;
         }
-        let is_full = self.totals.states >= thresholds.producers_ceiling()
-            || self.totals.states >= thresholds.producers_max
-                && producers.len_with_assigned() > reserve(thresholds, partitions);
+        let is_full = self.is_full(producers, thresholds, partitions);
         if is_full {
             let id = (self.refusing.len() < REFUSALS_MAX).then_some(batch.id);
             let sequence = id.map_or(0, |_| batch.base_sequence);
@@ -97,7 +109,6 @@ impl ProducerLimit {
             self.totals.refused += 1;
             return false;
         }
-        self.totals.states += 1;
         true
     }
 
@@ -109,13 +120,14 @@ impl ProducerLimit {
     ) {
         let mut partitions: Vec<_> = partitions.collect();
         partitions.sort_by_key(|producers| producers.len());
-        let mut kept = 0;
+        let (mut kept, mut states) = (0, 0);
         for (remaining, producers) in (1..=partitions.len()).rev().zip(partitions) {
             let share = thresholds.producers_max.saturating_sub(kept) / remaining;
             self.totals.evicted_oldest += producers.keep_newest(share) as u64;
             kept += producers.len();
+            states += producers.len_with_assigned();
         }
-        self.totals.states = kept;
+        self.totals.states = states;
     }
 }
 

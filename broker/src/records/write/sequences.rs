@@ -41,7 +41,7 @@ struct ProducerProgress {
     processed: i64,
 }
 
-/// The first batch of a producer that may have overtaken another.
+/// The first batch of a producer that may have overtaken another, or was refused.
 #[derive(Clone, Copy, Debug)]
 struct Postponed {
     epoch: ProducerEpoch,
@@ -185,6 +185,23 @@ impl Sequences {
         }
     }
 
+    /// Records that the next batch was refused with a retriable error, so that the producer's later
+    /// batches wait for its retry.
+    pub(crate) fn record_refusal(&mut self, batch: &BatchHeader, now: Tick) {
+        let Some(stamp) = batch.producer() else {
+            return;
+        };
+        if self.postponed.len() >= PRODUCERS_MAX {
+            self.postponed.clear();
+        }
+        let refused = Postponed {
+            epoch: stamp.epoch,
+            first: stamp.base_sequence,
+            at: now,
+        };
+        self.postponed.insert(stamp.id, refused);
+    }
+
     /// Records that a batch was processed. `state` is the producer's state in the log afterwards.
     pub(crate) fn record(&mut self, batch: &BatchHeader, state: Option<&ProducerState>) {
         let Some(stamp) = batch.producer() else {
@@ -295,6 +312,18 @@ mod tests {
         sequences.record(&batch(0, 20), None);
         let next = sequences.check(&batch(0, 30), None, second(3));
         assert_eq!(next, SequenceCheck::Next);
+    }
+
+    #[test]
+    fn later_batch_waits_for_one_that_is_refused_repeatedly() {
+        let mut sequences = Sequences::default();
+        for at in [1, 4, 7, 10] {
+            let first = sequences.check(&batch(0, 0), None, second(at));
+            assert_eq!(first, SequenceCheck::Next);
+            sequences.record_refusal(&batch(0, 0), second(at));
+            let later = sequences.check(&batch(0, 10), None, second(at));
+            assert_eq!(later, SequenceCheck::RetryLater);
+        }
     }
 
     #[test]

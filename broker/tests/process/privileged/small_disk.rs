@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use thalweg_wire::messages::ProduceRequest;
@@ -12,6 +12,7 @@ use crate::device::{Records, assert_kept, produce};
 use crate::faults::{KAFKA_STORAGE_ERROR, numbered};
 use crate::harness::{Broker, Client, batch, eventually, produce_request};
 use crate::import::{KafkaLogDir, import, records};
+use crate::{chains, directories};
 
 /// A tmpfs mount, unmounted on drop.
 struct SmallDisk(tempfile::TempDir);
@@ -35,6 +36,17 @@ impl SmallDisk {
 
     fn path(&self) -> &Path {
         self.0.path()
+    }
+
+    /// Leaves room for a segment, but not for another journal file. Returns the file that takes the
+    /// rest.
+    fn nearly_fill(&self) -> PathBuf {
+        let ballast = self.path().join("ballast");
+        assert!(fs::write(&ballast, vec![1; 64 << 20]).is_err());
+        let filled = fs::metadata(&ballast).unwrap().len();
+        let file = OpenOptions::new().write(true).open(&ballast).unwrap();
+        file.set_len(filled - (1 << 20)).unwrap();
+        ballast
     }
 
     fn remount(&self, mode: &str) {
@@ -107,14 +119,7 @@ fn write_to_a_full_journal_fails_before_its_timeout() {
     let broker = Broker::start_with(&disk.path().join("data"), &["num.partitions=1"]);
     let mut client = broker.connect();
     client.create_topic("t").unwrap();
-    let ballast = disk.path().join("ballast");
-    assert!(fs::write(&ballast, vec![1; 64 << 20]).is_err());
-
-    // Leave room for a segment, but not for another journal file.
-    let filled = fs::metadata(&ballast).unwrap().len();
-    let file = OpenOptions::new().write(true).open(&ballast).unwrap();
-    file.set_len(filled - (1 << 20)).unwrap();
-    drop(file); // An open file keeps its space after removal.
+    let ballast = disk.nearly_fill();
 
     let mut write = || {
         let request = ProduceRequest {
@@ -129,6 +134,62 @@ fn write_to_a_full_journal_fails_before_its_timeout() {
     assert_eq!(write(), KAFKA_STORAGE_ERROR, "{}", broker.log());
     fs::remove_file(&ballast).unwrap();
     assert!(eventually(|| write() == 0), "{}", broker.log());
+}
+
+#[test]
+fn nearly_full_disk_rejects_transformed_records_and_dead_letters() {
+    const TOPIC: i8 = 2;
+    let (roomy, disk) = (tempfile::tempdir().unwrap(), SmallDisk::mount("size=64m"));
+    let folders = [roomy.path().join("data"), disk.path().join("data")];
+    let broker = directories::start(&[&folders[0], &folders[1]]).unwrap();
+    let mut client = broker.connect();
+    // A partition gets its folder with its first record.
+    for topic in (0..10).map(|at| format!("t{at}")) {
+        client.create_topic(&topic).unwrap();
+        let first = batch(&[b"first".to_vec()], None);
+        assert_eq!(client.produce(&topic, 0, first).unwrap(), (0, 0));
+    }
+    let placed = BTreeMap::from_iter(directories::describe_log_dirs(&mut client));
+    let [on_roomy, on_small] = folders.map(|folder| Vec::from_iter(&placed[&folder]));
+    let (&[source, ..], &[plain, stateless, stateful, letters, ..]) =
+        (&on_roomy[..], &on_small[..])
+    else {
+        panic!("the topics are not spread: {on_roomy:?} and {on_small:?}");
+    };
+    for (topic, key, value) in [
+        (stateless, "produce.transforms", "regex-filter(regex: .)"),
+        (stateful, "produce.transforms", "dedup(count: 9)"),
+        (source, "produce.transforms", "mask-json(field: c)"),
+        (source, "produce.errors.tolerance", "all"),
+        (source, "produce.errors.deadletterqueue.topic.name", letters),
+    ] {
+        assert_eq!(client.set_config(TOPIC, topic, key, value), 0, "{key}");
+    }
+
+    let mut write = |topic: &str, sequence: Option<i32>| {
+        let values = [format!("not JSON {sequence:?}")];
+        let records = chains::records(&values, sequence.map(|sequence| (7, sequence)));
+        client.produce(topic, 0, records).unwrap()
+    };
+    let topics = [plain, stateless, stateful, source];
+    for topic in topics {
+        assert_eq!(write(topic, Some(0)).0, 0, "{topic}");
+    }
+
+    let ballast = disk.nearly_fill();
+    assert!(eventually(|| write(plain, None).0 == KAFKA_STORAGE_ERROR));
+    let codes = topics.map(|topic| write(topic, Some(1)).0);
+    assert_eq!(codes, [KAFKA_STORAGE_ERROR; 4]);
+    let retries = [plain, stateless, stateful].map(|topic| write(topic, Some(0)));
+    assert_eq!(retries, [(0, 1); 3]);
+
+    fs::remove_file(&ballast).unwrap();
+    for topic in topics {
+        assert!(eventually(|| write(topic, Some(1)).0 == 0), "{topic}");
+    }
+    for topic in [stateless, stateful, letters] {
+        assert_eq!(client.read_all(topic, 0).unwrap().len(), 3, "{topic}");
+    }
 }
 
 /// Asserts that the partition has exactly the acknowledged records.

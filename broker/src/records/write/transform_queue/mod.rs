@@ -480,6 +480,17 @@ impl TransformQueue {
         sequences.check(batch, state.as_ref(), writer.clock.tick())
     }
 
+    /// Refuses a producer's next batch if a plain topic would have no room for it. The log does not
+    /// check that for a chain's output, which it takes for a coordinator's batch.
+    fn check_room(&self, writer: &Writer, entry: &Entry) -> Result<(), Rejection> {
+        let producer = entry.header.producer().map(|stamp| stamp.id);
+        let room = writer.partitions.check_room(self.group, producer);
+        room.map_err(|error| {
+            self.record_refusal(writer, entry);
+            Rejection::text(errors::append(&error), error.to_string())
+        })
+    }
+
     /// Appends a batch's output if its sequence number is next, and arranges the response.
     /// `transformed` is `None` for a batch that skipped the chain as a presumed duplicate.
     async fn finish_batch(
@@ -517,6 +528,15 @@ impl TransformQueue {
             }
         };
 
+        // A batch without room is sent again, so it must not be counted or leave dead letters.
+        if transformed.batch.is_ok()
+            && !entry.is_late
+            && let Err(rejection) = self.check_room(writer, &entry)
+        {
+            entry.complete(Err(rejection));
+            return;
+        }
+
         self.report(writer, &entry, &transformed);
         let output = match transformed.batch {
             Ok(output) => output,
@@ -530,6 +550,7 @@ impl TransformQueue {
             .store_dead_letters(writer, transformed.dead_letters)
             .await
         {
+            self.record_refusal(writer, &entry);
             entry.complete(Err(rejection));
             return;
         }
@@ -607,6 +628,12 @@ impl TransformQueue {
             }
         };
 
+        // Other batches may have taken the room since the first check.
+        if let Err(rejection) = self.check_room(writer, &entry) {
+            entry.complete(Err(rejection));
+            return;
+        }
+
         entry.wait_state.is_appended.set(true);
         entry.reservation = None;
         // The original sequence was checked here. The log must not check the rewritten one.
@@ -634,6 +661,14 @@ impl TransformQueue {
                 log_start: appended.log_start,
             }));
         });
+    }
+
+    /// Makes a producer's later batches wait for the retry of this one, unless it is past it.
+    fn record_refusal(&self, writer: &Writer, entry: &Entry) {
+        if !entry.is_late {
+            let mut sequences = self.sequences.borrow_mut();
+            sequences.record_refusal(&entry.header, writer.clock.tick());
+        }
     }
 
     /// Records the sequence of a batch that left no record, unless the producer is past it.

@@ -94,6 +94,12 @@ impl TransformQueue {
             entry.is_late = check == SequenceCheck::Late;
             match check {
                 SequenceCheck::Next => {
+                    // A refusal after the chain has run would cost a recovery of its state.
+                    if let Err(rejection) = self.check_room(writer, &entry) {
+                        expected.record_refusal(&entry.header, writer.clock.tick());
+                        entry.complete(Err(rejection));
+                        continue;
+                    }
                     let state = self.producer_state(writer, &entry.header);
                     expected.record(&entry.header, state.as_ref());
                     fresh.push_back(entry);
@@ -106,6 +112,10 @@ impl TransformQueue {
         }
 
         if let Err(rejection) = self.run_job(writer, transforms, chain, &mut fresh).await {
+            // The earliest batch of each producer is recorded last.
+            for entry in fresh.iter().rev() {
+                self.record_refusal(writer, entry);
+            }
             for mut entry in fresh.into_iter().chain(known) {
                 entry.complete(Err(Rejection::text(
                     rejection.error,

@@ -4,7 +4,7 @@ use thalweg_log::GroupId;
 use thalweg_log::disk::{SimDisk, Thresholds};
 use thalweg_model::ProducerId;
 use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
-use thalweg_replica::AppendError;
+use thalweg_replica::{AppendError, Origin};
 
 use super::node::{NOW, Node, produced, sequence};
 
@@ -162,4 +162,24 @@ fn a_leader_admits_no_producer_that_would_evict_a_recent_one() {
         assert_eq!(node.shard.producer_totals().states, after, "{name}");
         assert_eq!(write(&mut node, busy, 1, 0), Ok(1), "a retry after {name}");
     }
+}
+
+#[test]
+fn producers_that_are_not_refused_count_at_once_and_after_an_eviction() {
+    let (mut node, busy, quiet) = open(&SimDisk::new(1), 40);
+    let coordinate = |node: &mut Node, group, producers: std::ops::Range<i64>| {
+        for id in producers {
+            node.append_from(Origin::Coordinator, group, produced(&["v"], stamp(id, 0)));
+        }
+    };
+    coordinate(&mut node, busy, 0..60);
+    node.settle();
+    coordinate(&mut node, quiet, 0..5);
+    let before = node.shard.producer_totals().states;
+
+    node.shard.limit_producers(NOW.tick);
+    node.settle();
+    let kept = ids(&node, busy).len() + ids(&node, quiet).len();
+    assert_eq!(kept, 45);
+    assert_eq!((before, node.shard.producer_totals().states), (65, kept));
 }
