@@ -1,5 +1,7 @@
 //! CRC-32C, the checksum of record batches and of everything this crate writes.
 
+use std::iter::successors;
+
 use crc_fast::{CrcAlgorithm, Digest, checksum};
 
 /// CRC-32C of `bytes`.
@@ -45,6 +47,18 @@ pub(crate) fn combine(first: u32, second: u32, second_bytes: usize) -> u32 {
     shifted ^ second
 }
 
+/// Whether one flipped bit in the last `tail_bytes` of a piece turns one checksum into the other.
+///
+/// One or two flipped bits elsewhere never have that effect in a piece below 256 MiB. Arbitrary
+/// damage has it with a probability of `8 * tail_bytes / 2^32`.
+pub(crate) fn differ_by_one_bit(first: u32, second: u32, tail_bytes: usize) -> bool {
+    // The last bit changes the checksum by the polynomial, and each earlier one by x times as much.
+    let changes = successors(Some(POLYNOMIAL), |&change| Some(times_x(change)));
+    changes
+        .take(8 * tail_bytes)
+        .any(|change| change == first ^ second)
+}
+
 /// The CRC-32C polynomial without its highest term, in reflected bit order.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
@@ -78,9 +92,13 @@ const fn multiply(first: u32, second: u32) -> u32 {
         // Masking avoids an unpredictable branch: the mask is all ones if the next bit is set.
         product ^= power & 0_u32.wrapping_sub(left >> 31);
         left <<= 1;
-        power = (power >> 1) ^ (POLYNOMIAL & 0_u32.wrapping_sub(power & 1));
+        power = times_x(power);
     }
     product
+}
+
+const fn times_x(value: u32) -> u32 {
+    (value >> 1) ^ (POLYNOMIAL & 0_u32.wrapping_sub(value & 1))
 }
 
 fn narrow(checksum: u64) -> u32 {
@@ -102,6 +120,17 @@ mod tests {
         ) {
             let whole = crc32c(&[first.as_slice(), &second].concat());
             prop_assert_eq!(combine(crc32c(&first), crc32c(&second), second.len()), whole);
+        }
+    }
+
+    #[test]
+    fn a_flipped_bit_is_recognized_only_in_the_tail() {
+        let piece = Vec::from_iter(0..100);
+        for bit in 0..8 * piece.len() {
+            let mut flipped = piece.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            let is_in_tail = differ_by_one_bit(crc32c(&piece), crc32c(&flipped), 60);
+            assert_eq!(is_in_tail, bit / 8 >= 40, "bit {bit}");
         }
     }
 

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use std::io;
 
 use thalweg_model::Offset;
+use thalweg_model::batch::{CHECKSUM_FROM, HEADER_BYTES};
 use thalweg_model::defect::{self, Defect};
 
 use super::{OpenError, PartitionLog, ProducerBase};
-use crate::disk::Disk;
+use crate::checksum::{crc32c, differ_by_one_bit};
+use crate::disk::{Disk, DiskFile};
 use crate::producers::{CompletedTxn, Marker, ProducerStates};
 use crate::segment::{FileKind, ScannedBatch, Segment, SegmentId, Snapshot, TruncationPoint};
 
@@ -203,7 +205,7 @@ impl<D: Disk> PartitionLog<D> {
 
         let mut promotion = self.promoted_at().filter(|&at| at > base.at);
         let first = self.segment_of(base.at).unwrap_or(self.segments.len());
-        // For each producer: where the first batch after its last marker is, if that is transactional.
+        // For each producer: the first transactional batch after its last marker, and its segment.
         let mut unfinished = BTreeMap::new();
         for at in first..self.segments.len() {
             self.fill_snapshot(at, base.at)?;
@@ -216,11 +218,7 @@ impl<D: Disk> PartitionLog<D> {
                 if marker.is_some() {
                     unfinished.remove(&producer);
                 } else if self.recovering && header.attributes.is_transactional() {
-                    (unfinished.entry(producer)).or_insert((
-                        at,
-                        scanned.position,
-                        header.batch_bytes,
-                    ));
+                    unfinished.entry(producer).or_insert((at, scanned));
                 }
                 if let Some(completed) = self.producers.append(&header, marker) {
                     self.index_aborted(at, &completed)?;
@@ -235,11 +233,34 @@ impl<D: Disk> PartitionLog<D> {
             }
         }
 
-        // Headers are read without their checksums, and a flipped bit could open a transaction for ever.
-        for (at, position, bytes) in unfinished.into_values() {
-            self.read_batch(&self.segments[at], position, bytes)?;
+        for (at, first) in unfinished.into_values() {
+            self.check_transaction_start(&self.segments[at], &first)?;
         }
         Ok(())
+    }
+
+    /// Fails unless the header of the batch that opens a transaction is intact. A scan reads headers
+    /// without their checksums, and a wrong flag or producer id would open a transaction for ever.
+    ///
+    /// One checksum covers the header and the records, but it can locate a single flipped bit. If
+    /// that is in the records, reads and the scrub find it as they do in any other batch.
+    fn check_transaction_start(&self, segment: &Segment, first: &ScannedBatch) -> io::Result<()> {
+        let ScannedBatch { position, header } = first;
+        let mut bytes = vec![0; header.batch_bytes];
+        let file = self.files.file(segment.id(), FileKind::Log)?;
+        file.read_exact_at(&mut bytes, *position)?;
+
+        let actual = crc32c(&bytes[CHECKSUM_FROM..]);
+        if actual == header.crc || differ_by_one_bit(actual, header.crc, bytes.len() - HEADER_BYTES)
+        {
+            return Ok(());
+        }
+        let path = self.files.path(segment.id(), FileKind::Log);
+        let message = format!(
+            "{} is damaged at {position}, where a transaction seems to begin",
+            path.display()
+        );
+        Err(io::Error::new(io::ErrorKind::InvalidData, message))
     }
 
     /// Returns `None` if the base is in a file that is missing or damaged.

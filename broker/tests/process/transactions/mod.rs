@@ -1,6 +1,7 @@
 //! Transactions at the protocol level, with brokers that are killed at any step.
 
 mod chained;
+mod damaged_start;
 mod growth;
 mod money;
 pub(crate) mod producer;
