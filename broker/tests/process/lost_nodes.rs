@@ -9,7 +9,7 @@ use crate::harness::{Broker, eventually};
 use crate::http::{get, send};
 use crate::moves::{TrackedProducer, await_replicas, create_on};
 use crate::old_backups::assert_quarantines;
-use crate::roles::quorum;
+use crate::roles::{await_quorum, quorum};
 use crate::rollback::{Medium, crash_all, reboot, restore, snapshot, start_no_wait, stop};
 use crate::trio::{BROKER, COMBINED, CONTROLLER, TestCluster, free_port};
 use crate::unclean::append;
@@ -182,6 +182,53 @@ fn the_survivors_serve_after_an_offline_recovery() {
     nodes.start_one(2);
     cli(nodes.node(0), "cluster health --wait");
     assert_eq!(nodes.records(), written.values);
+}
+
+#[test]
+fn health_and_the_plan_advise_a_recovery_that_keeps_the_entries_of_a_learner() {
+    let [absent, reverted, lagging, learner] = [0, 1, 2, 3];
+    let mut nodes = TestCluster::start_roles(&[COMBINED, COMBINED, COMBINED, BROKER]);
+    let data = [0, 1, 2, 3].map(|node| nodes.settings[node].0.clone());
+    await_quorum(nodes.node(absent), &[1, 2, 3], &[4]);
+    stop(&mut nodes, lagging);
+    create_on(&nodes, "earlier", &[4]);
+    nodes.await_topic("earlier");
+
+    nodes.node(reverted).signal("STOP");
+    assert!(eventually(|| nodes.node(reverted).is_stopped()));
+    let volume = snapshot(&data[reverted], Medium::Volume);
+    // The learner's node is to crash before it saves a later sighting, so it proves no rollback.
+    let history = data[learner].join("history");
+    let saved = data[learner].with_extension("history");
+    fs::hard_link(&history, &saved).unwrap();
+    nodes.node(reverted).signal("CONT");
+
+    create_on(&nodes, "t", &[4]);
+    nodes.await_topic("t");
+    let mut values = Vec::new();
+    append(&nodes, &mut values, "in a topic that the voters forget");
+    for node in [learner, reverted, absent] {
+        nodes.kill(node);
+    }
+    restore(volume);
+    fs::rename(saved, history).unwrap();
+
+    start_waiting(&mut nodes, &[reverted, lagging, learner]);
+    let warning = "node 4 has entries that the running voters lack. Giving up an absent voter or \
+                   starting it empty discards them, and `thalweg recover` keeps them";
+    for line in ["cluster health", "cluster give-up 1 --dry-run"] {
+        let printed = || output(nodes.node(reverted), line);
+        assert!(eventually(|| printed().contains(warning)), "{}", printed());
+    }
+
+    let survivors = [reverted, lagging, learner];
+    survivors.into_iter().for_each(|it| stop(&mut nodes, it));
+    let (_, notices) = recover(&survivors.map(|it| data[it].as_path()), &["--yes"]);
+    assert!(notices.contains("recovered: start"), "{notices}");
+    nodes.start_some(&survivors);
+    nodes.await_topic("t");
+    append(&nodes, &mut values, "afterwards");
+    assert_eq!(nodes.records(), values);
 }
 
 #[test]
