@@ -35,6 +35,8 @@ impl World {
         for partition in led_alone.into_iter().filter(|_| !self.swarm.unclean) {
             let mut damaged = node.shard().into_iter().flat_map(|it| it.damaged());
             if damaged.any(|it| it.partition == partition && node.has_flip(partition, it.replica)) {
+                let line = || format!("{id} had led {partition} alone, and cannot open it");
+                self.trace.note(self.schedule.now(), line);
                 self.catalog.mark_lost(partition);
             }
         }

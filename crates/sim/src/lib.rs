@@ -18,6 +18,7 @@ mod drill;
 mod election_scenarios;
 mod failover;
 mod final_checks;
+mod grants;
 mod group_session;
 pub mod history;
 mod isr;

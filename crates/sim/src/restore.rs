@@ -38,12 +38,21 @@ pub(crate) struct Restore {
 
 impl World {
     /// Checks a node's warning. A false report of divergence makes operators recover a healthy cluster.
-    pub(crate) fn check_divergence(&self, warning: &str) -> Result<(), Violation> {
-        if self.restores == 0 && !self.may_have_lost_grant && warning.contains("has diverged") {
+    pub(crate) fn check_divergence(&self, id: BrokerId, warning: &str) -> Result<(), Violation> {
+        if self.restores == 0 && warning.contains("has diverged") && !self.has_lost_grants(id) {
             let rule = "only a restored disk makes replicas diverge";
-            return Err(Violation::new(rule, warning.to_owned()));
+            return Err(Violation::new(rule, format!("node {id}: {warning}")));
         }
         Ok(())
+    }
+
+    /// Whether a node has diverged replicas, and has lost the grant of each.
+    fn has_lost_grants(&self, id: BrokerId) -> bool {
+        self.nodes[Self::index(id)].shard().is_some_and(|shard| {
+            let mut diverged = shard.diverged().filter_map(|it| shard.partition_of(it));
+            shard.diverged().next().is_some()
+                && diverged.all(|partition| self.grants.explain_divergence(partition, id))
+        })
     }
 
     /// Copies a node's disk, or restores the copy.

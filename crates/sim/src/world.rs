@@ -12,6 +12,7 @@ use crate::bucket::{Bucket, BucketRequest, Content, is_volatile};
 use crate::catalog::Catalog;
 use crate::clients::{Client, Context};
 use crate::control_message::ControlMessage;
+use crate::grants::Grants;
 use crate::isr::IsrHistories;
 use crate::network::Network;
 use crate::node::{Crash, Output, SimNode, Start, TierTask};
@@ -163,8 +164,7 @@ pub(crate) struct World {
     pub(crate) events: u64,
     pub(crate) crashes: u64,
     pub(crate) restores: u64,
-    /// Whether a drill has given up metadata after one of two replicas had led alone.
-    pub(crate) may_have_lost_grant: bool,
+    pub(crate) grants: Grants,
     pub(crate) restore: Option<Restore>,
     /// The bypassed nodes that the operator has given up. Once has to be enough.
     pub(crate) bypassed_given_up: BTreeSet<BrokerId>,
@@ -219,7 +219,7 @@ impl World {
             events: 0,
             crashes: 0,
             restores: 0,
-            may_have_lost_grant: false,
+            grants: Grants::default(),
             restore: None,
             bypassed_given_up: BTreeSet::new(),
             is_quorum_incomplete: false,
@@ -703,6 +703,7 @@ impl World {
         let led_alone = self.node(id).replica_states().sole_voter_of;
         let start = self.nodes[Self::index(id)].start(&self.catalog, now)?;
         self.trace.note(now, || format!("{id} starts: {start:?}"));
+        self.nodes[Self::index(id)].mark_damaged_replicas(&mut self.trace, now);
         self.lose_flipped_sole_voters(id, led_alone);
         match start {
             Start::Up => self.process_outputs(id),
@@ -822,6 +823,7 @@ impl World {
                 Output::ImageChanged if self.swarm.is_drill => {}
                 Output::ImageChanged => self.on_image_changed(id)?,
                 Output::Placed(placed) => self.check_placement(&placed)?,
+                Output::Granted(grant) => self.note_grant(grant),
                 Output::Salvage(job) => self.salvage(id, *job),
                 Output::ProbeVoters => self.probe_voters(id),
                 Output::PollMetadataEnds => self.poll_metadata_ends(id),
@@ -835,7 +837,7 @@ impl World {
                     if !self.node(id).has_injected_damage() {
                         crate::corruption::check_warning(&text)?;
                     }
-                    self.check_divergence(&text)?;
+                    self.check_divergence(id, &text)?;
                 }
                 Output::Response {
                     client,

@@ -643,14 +643,26 @@ fn reader_accepts_the_gap_of_a_flipped_bit_in_a_kept_folder() {
 /// replica refused its copy of that segment for ever.
 #[test]
 fn damage_below_the_log_start_offset_is_repaired() {
-    production(5).saving_messages().check(831_000_665);
+    let events = [
+        "a bit flips on#",
+        "# notes: the scrub finds damage below the log start offset",
+        "was repaired",
+    ];
+    production(5)
+        .saving_messages()
+        .reach(&[831_000_665], &events);
 }
 
 /// A flipped bit made a batch transactional for the next start, so the replica's last stable offset
 /// stayed there for ever.
 #[test]
 fn replica_with_a_misleading_batch_header_is_replaced() {
-    let events = ["a bit flips on 1", "is no longer used"];
+    let events = [
+        "a bit flips on#",
+        "# leaves out",
+        "where a transaction seems to begin",
+        "Some(Damaged(",
+    ];
     production(3)
         .with_follower_reads()
         .reach(&[830_002_443], &events);
@@ -660,7 +672,25 @@ fn replica_with_a_misleading_batch_header_is_replaced() {
 /// election's. The new leader resigned after each election, in order to pass that term.
 #[test]
 fn discarded_replica_cannot_raise_the_term_of_a_grant() {
-    production(3).with_follower_reads().check(830_002_585);
+    let events = ["has elected", "a discarded leader would close a grant"];
+    production(3)
+        .with_follower_reads()
+        .reach(&[830_002_585], &events);
+}
+
+/// One of two replicas took over while it had a flipped bit, and its next start could not open it. The
+/// checks expected a leader, although such a partition needs an unclean election.
+#[test]
+fn sole_voter_with_a_flipped_bit_may_leave_its_partition_offline() {
+    let events = [
+        "a bit flips on#",
+        "replicas take over",
+        "# leaves out",
+        "alone, and cannot open it",
+    ];
+    production(2)
+        .saving_messages()
+        .reach(&[840_006_624], &events);
 }
 
 /// A node that was given up copied the metadata's snapshot for longer than it may stall. So it

@@ -189,10 +189,9 @@ impl Drill {
     /// Runs `thalweg cluster give-up`.
     pub(super) fn give_up(&mut self, id: BrokerId) -> Result<(), Violation> {
         self.note(format_args!("{id} is given up"));
-        // Its partner may now take over, although this node has committed its own takeover.
-        let mut led_alone = self.world.node(id).replica_states().sole_voter_of;
-        led_alone.retain(|&partition| partition != METADATA_PARTITION);
-        self.world.may_have_lost_grant |= !led_alone.is_empty();
+        // Its grants may be in no other metadata log, even if it has not written a record since.
+        let led_alone = self.world.node(id).replica_states().sole_voter_of;
+        self.world.grants.at_risk.extend(led_alone);
         let mut given_up = BTreeSet::new();
         for survivor in self.running() {
             if self.world.node(survivor).image().is_some() {

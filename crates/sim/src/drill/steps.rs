@@ -57,7 +57,9 @@ impl Drill {
     pub(super) fn pass(&mut self, millis: u64) -> Result<(), Violation> {
         if self.ledger.may_lose_metadata() {
             self.forget_granted_epochs();
-            self.world.may_have_lost_grant |= !self.ledger.without_grant().is_empty();
+            let records = self.ledger.without_grant().into_iter();
+            let partitions = records.map(|(partition, _)| partition);
+            self.world.grants.at_risk.extend(partitions);
         }
         let world = &mut self.world;
         world.run_until(world.schedule.now().after_ms(millis).0)?;

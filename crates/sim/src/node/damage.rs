@@ -303,7 +303,14 @@ impl SimNode {
             .running
             .as_ref()
             .and_then(|process| process.shard.local_replica(partition));
-        held.map_or((Vec::new(), false), |(group, _)| self.scrub_one(group))
+        let Some((group, _)) = held else {
+            return (Vec::new(), false);
+        };
+        let (damage, is_complete) = self.scrub_one(group);
+        if let Some(running) = &mut self.running {
+            running.mark_deleted_damage(group, &damage);
+        }
+        (damage, is_complete)
     }
 
     fn scrub_one(&mut self, group: GroupId) -> (Vec<Scrubbed>, bool) {

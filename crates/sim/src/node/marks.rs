@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 
 use thalweg_log::GroupId;
+use thalweg_log::partition::Scrubbed;
+use thalweg_metadata::image::SoleVoter;
 use thalweg_model::{Tick, Uuid};
 
 use super::{Output, Running, SimNode};
@@ -28,6 +30,13 @@ impl SimNode {
                     format!("{} is the sole voter of {partition}", self.id)
                 });
             }
+        }
+    }
+
+    /// Marks the replicas that a start could not open.
+    pub(crate) fn mark_damaged_replicas(&self, trace: &mut Trace, at: Tick) {
+        for damaged in self.shard().into_iter().flat_map(|shard| shard.damaged()) {
+            trace.note(at, || format!("{} leaves out: {}", self.id, damaged.cause));
         }
     }
 
@@ -57,6 +66,37 @@ impl SimNode {
 }
 
 impl Running {
+    /// Marks a scrub that has found damage in deleted records.
+    pub(super) fn mark_deleted_damage(&mut self, group: GroupId, found: &[Scrubbed]) {
+        let start = self.shard.replica_gauges(group).map(|it| it.log_start);
+        let entries = found.iter().flat_map(|it| &it.damaged);
+        let mut ends = entries.map(|it| it.next_offset().value());
+        if ends.any(|end| Some(end.unsigned_abs()) <= start) {
+            let text = "the scrub finds damage below the log start offset".to_owned();
+            self.outputs.push(Output::Notice(text));
+        }
+    }
+
+    /// Marks a leader that an unclean election has discarded, and that would close an earlier grant
+    /// with a term above the election's.
+    pub(super) fn mark_discarded_grants(&mut self) {
+        let Some(image) = self.metadata.as_ref().map(|it| it.follower.image()) else {
+            return;
+        };
+        for paired in self.shard.paired_replicas().filter(|it| it.leads) {
+            if let Some(partition) = image.partition(paired.partition)
+                && let Some((grant, election)) = partition.sole_voter.zip(partition.unclean)
+                && grant.replica != SoleVoter::NONE
+                && grant.term < election.term
+                && paired.paired_in > Some(election.term)
+                && partition.replicas.iter().all(|it| it.id != paired.replica)
+            {
+                let text = "a discarded leader would close a grant".to_owned();
+                self.outputs.push(Output::Notice(text));
+            }
+        }
+    }
+
     /// Marks a starting node that has a replica of one of these deleted topics.
     pub(super) fn mark_deleted_topics(&mut self, deleted: &BTreeSet<Uuid>) {
         if (self.shard.partitions()).any(|(_, spec)| deleted.contains(&spec.topic)) {

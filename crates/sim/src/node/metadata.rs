@@ -28,6 +28,7 @@ use super::serve::Caller;
 use super::{Output, Running, SimNode};
 use crate::Random;
 use crate::control_message::ControlMessage;
+use crate::grants::Grant;
 use crate::racks::Placement;
 use crate::request::{AdminCall, Reply};
 
@@ -491,6 +492,12 @@ impl Running {
                 .with_brokers_full(&full);
             let creates_topic = matches!(command, Command::Administer(AdminCall::Create { .. }));
             let (records, completion) = decide(&controller, command, &mut self.random);
+            for record in &records {
+                if let MetadataRecord::SoleVoterChosen(chosen) = record {
+                    self.outputs
+                        .extend(Grant::of(chosen, image).map(Output::Granted));
+                }
+            }
             for record in records.iter().filter(|_| creates_topic) {
                 if let MetadataRecord::PartitionPlaced(placed) = record {
                     let eligible = brokers().filter(|id| !down.contains(id) && !full.contains(id));

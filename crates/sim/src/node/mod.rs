@@ -50,6 +50,7 @@ use crate::Random;
 use crate::bucket::{BucketRequest, RemoteFetch};
 use crate::catalog::Catalog;
 use crate::control_message::ControlMessage;
+use crate::grants::Grant;
 use crate::racks::Placement;
 use crate::request::{CallId, ClientId, Reply};
 use crate::swarm::Swarm;
@@ -94,6 +95,8 @@ pub(crate) enum Output {
     ImageChanged,
     /// The controller has placed a new partition.
     Placed(Placement),
+    /// The controller lets one of two replicas continue alone.
+    Granted(Grant),
     /// The process restarts itself, for this cause.
     Restart(String),
     /// Its recovery needs to know which voters are empty or recovered.

@@ -122,9 +122,9 @@ fn a_sole_voter_whose_grant_is_lost_keeps_its_records_for_the_operator() {
         (710_001_156, "1 is restored"),
         (710_000_113, "3 is given up"),
     ] {
-        let takeover = "replicas take over";
+        let (takeover, lost) = ("replicas take over", "the grant of 3");
         let kept = ["3 notes: t2-0 has diverged", "t2-0 is quarantined"];
-        assert_passes_with(seed, &[takeover, cause, takeover, kept[0], kept[1]]);
+        assert_passes_with(seed, &[takeover, cause, lost, takeover, kept[0], kept[1]]);
     }
 }
 
@@ -212,6 +212,11 @@ fn a_restored_sole_voter_does_not_trust_a_former_voter() {
 
 #[test]
 fn a_sole_voter_that_was_given_up_before_it_had_a_record_rejoins() {
-    let events = ["2 is the sole voter", "2 is given up", "t2-0 has diverged"];
+    let events = [
+        "2 is the sole voter",
+        "2 is given up",
+        "the grant of 2",
+        "2 notes: t2-0 has diverged",
+    ];
     assert_passes_with(851_002_142, &events);
 }
