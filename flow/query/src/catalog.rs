@@ -69,9 +69,9 @@ pub trait Catalog: Send + Sync {
     async fn notices(&self) -> BTreeSet<String> {
         BTreeSet::new()
     }
-    /// Returns the [retyped columns](Table::retyped_columns) of the tables that a query has opened.
+    /// Returns the [retyped fields](Table::retyped_fields) of the tables that a query has opened.
     #[doc(hidden)]
-    fn retyped_columns(&self) -> Vec<String> {
+    fn retyped_fields(&self) -> Vec<String> {
         Vec::new()
     }
     /// Returns the listed tables that a query defines.
@@ -94,9 +94,9 @@ pub trait Table: Send + Sync {
     fn primary_key(&self) -> &[usize] {
         &[]
     }
-    /// Returns the columns of text in which its scans have found numbers. Their rows are still valid.
+    /// Returns the fields of text, such as `geo.alt`, in which scans have found numbers. Their rows are still valid.
     #[doc(hidden)]
-    fn retyped_columns(&self) -> Vec<String> {
+    fn retyped_fields(&self) -> Vec<String> {
         Vec::new()
     }
     /// Why it may be used only with the name of its schema.

@@ -23,7 +23,7 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::catalog::{DATABASE, DEFAULT_SCHEMA, TYPED_DATABASE, resolve};
-use crate::dialect::computed_columns::computed_columns;
+use crate::dialect::computed_fields::first_computed;
 use crate::dialect::scales;
 use crate::erased::Erased;
 use crate::error::code;
@@ -53,7 +53,7 @@ pub(crate) enum ResultTypes {
     Portable,
 }
 
-/// Fails once a column turns out to hold numbers, if the plan computes with it as text.
+/// Fails once a field turns out to hold numbers, if the plan computes with it as text.
 fn unless_retyped(
     batches: BoxStream<'static, datafusion::error::Result<RecordBatch>>,
     catalog: Arc<dyn Catalog>,
@@ -63,20 +63,18 @@ fn unless_retyped(
     // A filter may have dropped all rows with numbers, so the end is checked too.
     let with_end = batches.map_ok(Some).chain(stream::iter([Ok(None)]));
     let batches = with_end.try_filter_map(move |batch| {
-        let retyped = catalog.retyped_columns();
+        let retyped = catalog.retyped_fields();
         let computed = match std::mem::replace(&mut checked, retyped.len()) == retyped.len() {
-            true => Ok(BTreeSet::new()),
-            false => computed_columns(&plan),
+            true => Ok(None),
+            false => first_computed(&plan, retyped),
         };
-        std::future::ready(computed.and_then(|names| {
-            match retyped.iter().find(|it| names.contains(*it)) {
-                Some(name) => Err(Error::outdated(format!(
-                    "column `{name}` has numbers in a field that had only NULLs in the sample, and that the query took for text; \
-                    cast the field to BIGINT or DOUBLE PRECISION, or repeat the query in this session, which now infers its type"
-                ))
-                .into()),
-                None => Ok(batch),
-            }
+        std::future::ready(computed.and_then(|name| match name {
+            Some(name) => Err(Error::outdated(format!(
+                "field `{name}` has numbers, but had only NULLs in the sample, so the query took it for text; cast it to BIGINT \
+                or DOUBLE PRECISION, or repeat the query in this session, which now infers its type"
+            ))
+            .into()),
+            None => Ok(batch),
         }))
     });
     batches.boxed()
@@ -228,7 +226,7 @@ impl Engine {
             let all = match batches.try_next().await.map_err(Error::from) {
                 first
                     if retries < RETRIES_MAX
-                        && (!attempt.catalog.retyped_columns().is_empty()
+                        && (!attempt.catalog.retyped_fields().is_empty()
                             || first.as_ref().is_err_and(|it| it.code == code::RETRY)) =>
                 {
                     retries += 1;

@@ -1,11 +1,15 @@
 //! Guards the fields that are text only because they had no value in a job's sample. As text, 9 comes
-//! after 100. So a job must not order such a field, and tells its readers once it stores a number in it.
+//! after 100. So a job must not order such a field, and tells its readers once it takes a number there for text.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use flow_engine::Engine;
 use flow_model::{DataType, Row, Value};
 use flow_state::Result;
 
 use crate::catalog::{LiveCatalog, PinnedCatalog};
-use crate::hazards::{Column, Use, uses_of_text};
+use crate::hazards::{CAST, Column, Use, uses_of_text};
 use crate::job::Job;
 
 /// Returns the rest of a field's name within a column, such as `.c` for `b.c` in `b`.
@@ -44,19 +48,14 @@ impl Job {
     }
 }
 
-/// A place in the rows of a sink that gets the values of such a field.
+/// Such a field in the rows of a source.
 struct Place {
-    sink: usize,
+    source: usize,
+    field: Column,
     column: usize,
     data_type: DataType,
     /// The rest of the field's name, as [`within`] returns it.
     rest: String,
-}
-
-/// Looks for numbers in the columns that a job has copied from such fields.
-pub(crate) struct StoredGuesses {
-    places: Vec<Place>,
-    pub(crate) has_numbers: bool,
 }
 
 fn has_number(value: &Value, data_type: &DataType, rest: &str) -> bool {
@@ -71,42 +70,57 @@ fn has_number(value: &Value, data_type: &DataType, rest: &str) -> bool {
                 rest.is_some_and(|it| has_number(member, &field.data_type, it))
             })
         }
-        (Value::String(text), _) => rest.is_empty() && text.as_str().parse::<f64>().is_ok(),
+        (Value::String(text), _) if rest.is_empty() => {
+            serde_json::from_str::<serde_json::Number>(text.as_str()).is_ok()
+        }
         _ => false,
     }
 }
 
-impl StoredGuesses {
-    pub(crate) fn of(job: &Job) -> Self {
-        let (fields, mut places) = (PinnedCatalog::untyped(job.definitions()), Vec::new());
-        let uses = (!fields.is_empty()).then(|| uses_of_text(job, false));
-        for (origin, how) in uses.unwrap_or_default() {
-            let Use::Stored(sink, column, data_type) = how else {
-                continue;
-            };
-            let rests = fields.iter().filter_map(|it| within(it, &origin));
-            places.extend(rests.map(|rest| Place {
-                sink,
-                column,
-                data_type: data_type.clone(),
-                rest: rest.to_owned(),
+/// Returns the places of such fields that a job does more with than cast them and test them for NULL.
+fn places(job: &Job) -> Vec<Place> {
+    let (mut fields, mut places) = (PinnedCatalog::untyped(job.definitions()), Vec::new());
+    let uses = (!fields.is_empty()).then(|| uses_of_text(job, false));
+    let mut uses = uses.unwrap_or_default();
+    uses.retain(|it| !matches!(&it.1, Use::Passed(name) if name == CAST));
+    fields.retain(|field| uses.iter().any(|it| within(field, &it.0).is_some()));
+
+    for (source, table) in job.plan.sources.iter().map(|it| &it.table).enumerate() {
+        let topic = table.options.get("topic").unwrap_or_default().trim();
+        for (at, column) in table.columns.iter().enumerate() {
+            let origin = (topic.to_owned(), column.name.clone());
+            places.extend(fields.iter().filter_map(|field| {
+                Some(Place {
+                    rest: within(field, &origin)?.to_owned(),
+                    source,
+                    field: field.clone(),
+                    column: at,
+                    data_type: column.data_type.clone(),
+                })
             }));
         }
-        Self {
-            places,
-            has_numbers: false,
+    }
+    places
+}
+
+/// Returns a flag that the engine sets when the job takes a number in such a field for text.
+pub(crate) fn watch(job: &Job, engine: &mut Engine) -> Arc<AtomicBool> {
+    let (places, has_numbers) = (places(job), Arc::<AtomicBool>::default());
+    let (name, flag) = (job.name.clone(), Arc::clone(&has_numbers));
+    let has_one = |place: &Place, rows: &[Row]| {
+        let mut values = rows.iter().filter_map(|it| it.values.get(place.column));
+        values.any(|it| has_number(it, &place.data_type, &place.rest))
+    };
+    engine.inspect_with(Box::new(move |source, rows| {
+        let mut own = places.iter().filter(|it| it.source == source);
+        if !flag.load(Relaxed)
+            && let Some((topic, field)) = own.find(|it| has_one(it, rows)).map(|it| &it.field)
+            && !flag.swap(true, Relaxed)
+        {
+            tracing::warn!(
+                "job '{name}' takes the numbers in field `{field}` of topic '{topic}' for text, because that had only NULLs when it was sampled"
+            );
         }
-    }
-
-    pub(crate) fn watches(&self, sink: usize) -> bool {
-        self.places.iter().any(|it| it.sink == sink)
-    }
-
-    pub(crate) fn note(&mut self, sink: usize, rows: &[Row]) {
-        self.has_numbers = self.has_numbers
-            || self.places.iter().filter(|it| it.sink == sink).any(|it| {
-                let mut values = rows.iter().filter_map(|row| row.values.get(it.column));
-                values.any(|value| has_number(value, &it.data_type, &it.rest))
-            });
-    }
+    }));
+    has_numbers
 }

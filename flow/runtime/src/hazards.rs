@@ -25,6 +25,7 @@ const SAMPLE_RECORDS: usize = 100;
 /// A sum of 38 digits holds a trillion terms of this many.
 const SAFE_TERM_DIGITS: u8 = 26;
 
+pub(crate) const CAST: &str = "CAST";
 const EQUALITIES: &[&str] = &["=", "<>", "IN", "IS DISTINCT FROM", "NULLIF"];
 const ORDERINGS: &[&str] = &["<", "<=", ">", ">=", "GREATEST", "LEAST"];
 /// The functions that return one of their arguments.
@@ -66,8 +67,8 @@ pub(crate) enum Use {
     WithValue(Option<Column>),
     /// It is an argument of this function.
     Passed(String),
-    /// It is written to this sink, in this column of this type. The readers take it for text.
-    Stored(usize, usize, DataType),
+    /// It is written to a table, whose readers take it for text.
+    Stored,
 }
 
 /// PostgreSQL also reads a `uuid` with capitals, with braces or with other hyphens.
@@ -95,7 +96,7 @@ impl Use {
                 let other = other.as_ref().and_then(|it| types.get(it));
                 !own.has_one_spelling() || (is_padded && other != Some(own))
             }
-            Self::Stored(..) => {
+            Self::Stored => {
                 is_padded || matches!(own, S::Caseless | S::Enum(_) | S::Label | S::Interval)
             }
             Self::Passed(name) if is_padded => !FIT_FOR_PADDING.contains(&name.as_str()),
@@ -176,6 +177,18 @@ fn mistakes_nan(expr: &Expr, operands: &[Origin]) -> bool {
         _ => false,
     };
     meets_nan && !function.is_standard()
+}
+
+/// Whether a call only casts one of its arguments. One that the dialect has compiled names them in its
+/// text, as in `POSTGRES IN round(CAST(c0 AS numeric), c1)`.
+fn is_cast(expr: &Expr, argument: usize) -> bool {
+    let ExprKind::Call(function, _) = &expr.kind else {
+        return false;
+    };
+    let (text, name) = (format!("{function:?}"), format!("c{argument}"));
+    let words = text.split(|it: char| !it.is_alphanumeric());
+    let casts = text.matches(&format!("CAST({name} AS ")).count();
+    function.name() == CAST || casts > 0 && casts == words.filter(|it| *it == name).count()
 }
 
 /// Returns what a job of any release does with the texts in its inputs. The job of a query has no
@@ -274,10 +287,9 @@ impl Hazards {
                 let updates = plan.nodes[node.inputs[0]].updates;
                 return self.visit_keyed(keys, logic, updates, input);
             }
-            Operator::Sink(sink) => {
-                let columns = &plan.nodes[node.inputs[0]].columns;
-                for (at, (origin, column)) in input.iter().zip(columns).enumerate() {
-                    self.note(origin, &|| Use::Stored(*sink, at, column.data_type.clone()));
+            Operator::Sink(_) => {
+                for origin in &input {
+                    self.note(origin, &|| Use::Stored);
                 }
             }
             Operator::Start
@@ -442,7 +454,9 @@ impl Hazards {
                         _ => Use::WithValue(origins[other].texts.first().cloned()),
                     });
                 }
-            } else if !chooses && !name.starts_with("IS ") {
+            } else if is_cast(expr, at) {
+                self.note(origin, &|| Use::Passed(CAST.to_owned()));
+            } else if !chooses && !name.is_empty() && !name.starts_with("IS ") {
                 self.note(origin, &|| Use::Passed(name.to_owned()));
             }
         }

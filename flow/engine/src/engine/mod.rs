@@ -158,7 +158,11 @@ pub struct Engine {
     filter: Option<Arc<KeyFilter>>,
     filter_bytes: usize,
     settling: Settling,
+    inspect: Box<Inspect>,
 }
+
+/// Gets the index of a source and some of its rows.
+type Inspect = dyn Fn(usize, &[Row]) + Send + Sync;
 
 /// Returns the node of a source, and the expression of its watermark.
 fn source_node(plan: &Plan, source: usize) -> (usize, Option<&Expr>) {
@@ -265,6 +269,7 @@ impl Engine {
             plan,
             stages,
             services: None,
+            inspect: Box::new(|_, _| {}),
             sources,
             now_ms: None,
             clock: None,
@@ -388,6 +393,7 @@ impl Engine {
         rows: Vec<Row>,
         now_ms: i64,
     ) -> Result<(), EngineError> {
+        (self.inspect)(source, &rows);
         self.sources[source].set(partition, Activity::Active);
         self.is_pushing = true;
         self.advance(now_ms, self.budget_bytes(), self.slice_bytes)?;
@@ -416,6 +422,12 @@ impl Engine {
                 row: Some(row),
                 message,
             })
+    }
+
+    /// Shows the rows of the sources to `inspect` before any operator gets them, on any of the threads.
+    #[doc(hidden)]
+    pub fn inspect_with(&mut self, inspect: Box<Inspect>) {
+        self.inspect = inspect;
     }
 
     /// Stores rows that the job processed before it had [`Keyed::OldRows`]. Nothing else sees them.

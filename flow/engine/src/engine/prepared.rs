@@ -41,6 +41,7 @@ impl Prepared {
 /// What the threads share while they take rows through a segment.
 struct Round<'a> {
     route: Route<'a>,
+    inspect: &'a (dyn Fn(&[Row]) + Sync),
     /// The rows that a thread takes through the segment at once.
     step_rows: usize,
     made_bytes: AtomicUsize,
@@ -49,6 +50,7 @@ struct Round<'a> {
 
 impl Round<'_> {
     fn pass(&self, lane: &mut Lane, rows: Vec<Row>) -> Prepared {
+        (self.inspect)(&rows);
         let passed = self.route.prepare(lane, rows);
         self.made_bytes.fetch_add(passed.bytes, Relaxed);
         Prepared(Chunk::Passed(passed))
@@ -156,8 +158,10 @@ impl Engine {
             plan: &self.plan,
             nodes: &self.nodes,
         };
+        let inspect = &self.inspect;
         let round = Round {
             route,
+            inspect: &|rows| inspect(source, rows),
             step_rows: self.step_rows(source),
             made_bytes: AtomicUsize::new(0),
             bytes_max: self.slice_bytes,

@@ -15,7 +15,7 @@ mod candidates;
 mod cast;
 mod common_types;
 mod compiled;
-pub(crate) mod computed_columns;
+pub(crate) mod computed_fields;
 mod correlation;
 mod datetime;
 mod datum;

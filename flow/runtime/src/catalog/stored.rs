@@ -173,7 +173,7 @@ pub struct Caveats {
     /// Whether it has rounded a decimal to zero, or to a few digits, that PostgreSQL keeps.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_lost_digits: bool,
-    /// Whether it has written a number to a column that is text only for lack of values in its sample.
+    /// Whether it has taken a number for text, in a field that had no value in its sample.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_numbers_as_text: bool,
     /// The losses by compaction that the job has not ruled out.

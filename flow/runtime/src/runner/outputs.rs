@@ -12,7 +12,6 @@ use flow_state::{Checkpoints, LocalStore, Result, clock};
 use super::holdback::Holdback;
 use super::load::Load;
 use super::recorder::Recorder;
-use crate::guesses::StoredGuesses;
 use crate::handover::replay::Replay;
 use crate::job::Job;
 use crate::state::written_keys::records_keys;
@@ -25,7 +24,6 @@ pub(super) struct Outputs {
     pub(super) replay: Option<Replay>,
     pub(super) recorder: Option<Recorder>,
     pub(super) holdback: Holdback,
-    pub(super) guesses: StoredGuesses,
     /// See [`Job::has_lost_digits`].
     pub(super) has_lost_digits: Option<Arc<AtomicBool>>,
 }
@@ -36,7 +34,6 @@ impl Outputs {
         for (index, (_, sink)) in self.sinks.iter().enumerate() {
             if self.replay.is_none()
                 && !self.holdback.holds(index)
-                && !self.guesses.watches(index)
                 && !records_keys(&plan.sinks[index])
             {
                 engine.encode_with(index, &|| sink.encoder());
@@ -81,7 +78,6 @@ impl Outputs {
                     recorder.note(index, &rows);
                 }
                 self.holdback.note(index, &rows);
-                self.guesses.note(index, &rows);
                 let started = clock::now();
                 sink.write(rows).map_err(|error| error.in_table(table))?;
                 load.sinks[index] += started.elapsed();

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use flow_connect::tables as connectors;
@@ -27,7 +28,7 @@ use super::recorder::Recorder;
 use super::spill::{EpochMemory, free_in_background};
 use super::stored_keys::Holders;
 use super::sweeper::Sweeper;
-use crate::guesses::StoredGuesses;
+use crate::guesses;
 use crate::handover::replay::Replay;
 use crate::handover::stored;
 use crate::hazards::Hazards;
@@ -84,6 +85,8 @@ pub(super) struct Pipeline<'a> {
     was_releasing: bool,
     /// The marks that the state has.
     marks: Vec<Mark>,
+    /// See [`guesses::watch`].
+    has_numbers_as_text: Arc<AtomicBool>,
     /// Whether the last submitted epoch may lack a total, if the notice about the rules of release
     /// 0.5.0 depends on that.
     lacks_total: Option<bool>,
@@ -147,6 +150,7 @@ impl<'a> Pipeline<'a> {
             has_retired_rows: false,
             lacks_total: (job.plan.has_late_total() && !Hazards::of(job).computes_otherwise())
                 .then(|| engine.may_lack_total()),
+            has_numbers_as_text: guesses::watch(job, &mut engine),
             engine,
             _functions: functions,
             pauses,
@@ -155,7 +159,6 @@ impl<'a> Pipeline<'a> {
                 sinks,
                 rows: 0,
                 has_lost_digits: job.has_lost_digits.clone(),
-                guesses: StoredGuesses::of(job),
                 replay: None,
                 recorder: Recorder::start(&job.plan, context, &holdback),
                 holdback,
@@ -632,7 +635,7 @@ impl<'a> Pipeline<'a> {
         let is_due = |mark: &Mark| match mark {
             _ if self.marks.contains(mark) => false,
             Mark::LostDigits => self.engine.has_lost_digits(),
-            Mark::NumbersAsText => self.outputs.guesses.has_numbers,
+            Mark::NumbersAsText => self.has_numbers_as_text.load(Ordering::Relaxed),
         };
         Mark::ALL.into_iter().filter(is_due).collect()
     }

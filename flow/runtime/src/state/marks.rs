@@ -12,7 +12,7 @@ const OWNER: &str = "results";
 pub(crate) enum Mark {
     /// The job has rounded away digits that PostgreSQL keeps.
     LostDigits,
-    /// It has written a number to a column that is text only for lack of values in its sample.
+    /// It has taken a number for text, in a field that had no value in its sample.
     NumbersAsText,
 }
 

@@ -558,10 +558,10 @@ impl Catalog for QueryCatalog {
         opened.get_or_try_init(open).await.cloned()
     }
 
-    fn retyped_columns(&self) -> Vec<String> {
+    fn retyped_fields(&self) -> Vec<String> {
         let found = lock(&self.found);
         let opened = found.values().filter_map(|it| it.0.opened.get());
-        opened.flat_map(|it| it.retyped_columns()).collect()
+        opened.flat_map(|it| it.retyped_fields()).collect()
     }
 
     async fn notices(&self) -> BTreeSet<String> {

@@ -353,7 +353,7 @@ impl Table for ChangeTable {
         &self.table.primary_key
     }
 
-    fn retyped_columns(&self) -> Vec<String> {
+    fn retyped_fields(&self) -> Vec<String> {
         self.untyped.retyped(&self.fields)
     }
 

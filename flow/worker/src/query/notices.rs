@@ -358,9 +358,9 @@ impl Chain {
             }));
             notices.extend(has_numbers_as_text.then(|| {
                 format!(
-                    "table `{table}` may differ from its query, because {job} stores numbers as text, where 9 comes after 100, in a \
-                    field that had only NULLs when it was created; replace its query with one that casts the field to BIGINT, \
-                    DOUBLE PRECISION or TEXT"
+                    "table `{table}` may differ from its query, because {job} takes numbers for text, where 9 comes after 100, in a \
+                    field that had only NULLs when that job was created and that its log names; reset the job or create its table \
+                    again, or cast the field in its query to BIGINT, DOUBLE PRECISION or TEXT"
                 )
             }));
             notices.extend(suspected_losses.iter().map(|it| {

@@ -58,7 +58,7 @@ impl Untyped {
         })
     }
 
-    /// Returns the names of the columns in which such a field has numbers. Any query may have found them.
+    /// Returns the names of those that have numbers. Any query may have found them.
     pub(super) fn retyped(&self, columns: &[Field]) -> Vec<String> {
         if self.fields.is_empty() {
             return Vec::new();
@@ -69,7 +69,15 @@ impl Untyped {
             _ => DataType::Row(current.into()),
         };
         let numbers = self.fields.iter().filter(|it| is_number(&row, &it.path));
-        numbers.map(|it| columns[it.path[0]].name.clone()).collect()
+        let name = |it: &UntypedField| {
+            let column = &columns[it.path[0]].name;
+            // The column of a field such as `_offset` has another name.
+            match it.name.starts_with(column) {
+                true => it.name.clone(),
+                false => column.clone(),
+            }
+        };
+        numbers.map(name).collect()
     }
 
     /// Whether the column is or contains such a field.

@@ -273,7 +273,7 @@ fn a_query_that_has_returned_rows_never_compares_later_numbers_as_text() {
     let padding = "x".repeat(300);
     let values = Vec::from_iter((0..22_000).map(|id| {
         let a = if id == 20_000 { "100" } else { "null" };
-        format!(r#"{{"id":{id},"a":{a},"b":{{"c":{a}}},"p":"{padding}"}}"#)
+        format!(r#"{{"id":{id},"a":{a},"b":{{"c":{a},"d":"x"}},"p":"{padding}"}}"#)
     }));
     for part in values.chunks(1000) {
         broker.send(batches("t", 0, part.iter().map(|it| record(it))));
@@ -283,10 +283,21 @@ fn a_query_that_has_returned_rows_never_compares_later_numbers_as_text() {
         workspace.flow(&format!("sql -f query.sql -o csv -b {}", broker.address))
     };
     let filtered = |test: &str| format!("SELECT id FROM t WHERE id < 10000 OR {test}");
-    query(&filtered("a > '5'")).fails_with("column `a` has numbers");
-    query(&filtered("(b).c > '5'")).fails_with("column `b` has numbers");
-    query("SELECT id FROM (SELECT id, a AS z FROM t) s WHERE z IS NULL OR z > '5'")
-        .fails_with("column `a` has numbers");
+    for (sql, field) in [
+        (filtered("a > '5'"), "a"),
+        (filtered("(b).c > '5'"), "b.c"),
+        (filtered("greatest(a, '5') <> '5'"), "a"),
+        (
+            "SELECT id FROM (SELECT id, b AS z FROM t) s WHERE id < 10000 OR (z).c > '5'".into(),
+            "b.c",
+        ),
+        (
+            "SELECT 1 FROM (SELECT id, p FROM t WHERE false UNION ALL SELECT id, a FROM t) s WHERE id < 10000 OR p > '5'".into(),
+            "a",
+        ),
+    ] {
+        query(&sql).fails_with(&format!("field `{field}` has numbers"));
+    }
     for test in [
         "CAST(a AS BIGINT) > 5",
         "(b).c::double precision > 5",
@@ -295,8 +306,10 @@ fn a_query_that_has_returned_rows_never_compares_later_numbers_as_text() {
         let rows = query(&filtered(test)).succeeds();
         assert!(rows.ends_with("\n9999\n20000\n"), "{test}");
     }
-    let all = query("SELECT * FROM t WHERE p <> ''").succeeds();
-    assert!(all.lines().nth(20_001).unwrap().starts_with("20000,100,"));
+    for columns in ["*", "id, a AS z, a::text AS y, (b).c"] {
+        let all = query(&format!("SELECT {columns} FROM t WHERE (b).d = 'x'")).succeeds();
+        assert!(all.lines().nth(20_001).unwrap().starts_with("20000,100,"));
+    }
 
     let server = workspace.flow(&format!("serve -b {}", broker.address));
     let (url, sql) = (url(&server, "postgresql"), filtered("a > '5'"));

@@ -203,8 +203,8 @@ impl Table for TopicTable {
         self.typed.clone()
     }
 
-    fn retyped_columns(&self) -> Vec<String> {
-        let typed = self.typed.iter().flat_map(|it| it.retyped_columns());
+    fn retyped_fields(&self) -> Vec<String> {
+        let typed = self.typed.iter().flat_map(|it| it.retyped_fields());
         let own = self.untyped.retyped(&self.fields);
         own.into_iter().chain(typed).collect()
     }

@@ -140,8 +140,8 @@ fn captured_values_keep_their_meaning_in_queries_and_views() {
 }
 
 #[test]
-fn a_view_that_stores_numbers_as_text_tells_its_readers_until_it_casts_them() {
-    let (cluster, notice) = (Cluster::start(""), "stores numbers as text");
+fn a_view_that_takes_numbers_for_text_tells_its_readers_until_it_casts_them() {
+    let (cluster, notice) = (Cluster::start(""), "takes numbers for text");
     cluster.broker.create("t", 1);
     let send = |cluster: &Cluster, id: u32, a: &str, c: &str| {
         let value = format!(r#"{{"id":{id},"a":{a},"b":[{{"c":{c},"d":"7"}}]}}"#);
@@ -152,16 +152,30 @@ fn a_view_that_stores_numbers_as_text_tells_its_readers_until_it_casts_them() {
         ("plain", "SELECT id, a FROM t"),
         ("above", "SELECT max(a) AS a FROM plain"),
         ("nested", "SELECT id, b FROM t"),
+        ("spellings", "SELECT count(DISTINCT a) FROM t"),
+        ("pairs", "SELECT id FROM t WHERE (a, id) > ('50', 0)"),
+        (
+            "casts",
+            "SELECT sum(round(a::numeric, 1)) AS s, count(a), max(b[1].d) FROM t WHERE a IS NOT NULL",
+        ),
         ("picked", "SELECT (SELECT a FROM t WHERE id = 3) AS a"),
     ] {
         let statement = format!("CREATE MATERIALIZED VIEW {name} AS {query}");
         cluster.psql(&statement).succeeds();
     }
-    send(&cluster, 2, "9", r#""nine""#);
+    send(&cluster, 2, "9", r#""Nan""#);
     send(&cluster, 3, "100", "null");
     cluster.becomes("SELECT count(*) FROM nested", "3\n");
     cluster.becomes_with_notice("SELECT a FROM above", "9\n", notice);
     cluster.becomes_with_notice("SELECT a FROM picked", "100\n", notice);
+
+    cluster.becomes_with_notice("SELECT * FROM spellings", "2\n", notice);
+    cluster.becomes_with_notice("SELECT * FROM pairs", "2\n", notice);
+    cluster.becomes("SELECT * FROM casts", "109.0|2|7\n");
+    let again = "DROP MATERIALIZED VIEW pairs;
+        CREATE MATERIALIZED VIEW pairs AS SELECT id FROM t WHERE (a, id) > ('50', 0)";
+    cluster.psql(again).succeeds();
+    cluster.becomes("SELECT * FROM pairs", "3\n");
 
     let cluster = cluster.restarted();
     send(&cluster, 4, "null", "5");
