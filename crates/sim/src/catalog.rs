@@ -7,7 +7,9 @@ use thalweg_cluster::metadata_log::{METADATA_PARTITION, METADATA_TOPIC};
 use thalweg_log::LogConfig;
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::image::FOUNDING_REPLICA;
-use thalweg_model::{BrokerId, Offset, PartitionIndex, ReplicaId, TopicPartition, Uuid};
+use thalweg_model::{
+    BrokerId, LeaderEpoch, Offset, PartitionIndex, ReplicaId, TopicPartition, Uuid,
+};
 use thalweg_replica::PartitionSpec;
 
 #[derive(Clone, Debug)]
@@ -40,6 +42,8 @@ pub(crate) struct Catalog {
     partitions: BTreeMap<TopicPartition, Partition>,
     /// The metadata log offset that this view reflects. Zero in runs without a metadata log.
     pub(crate) applied: Offset,
+    /// The leader epoch of the record before `applied`.
+    pub(crate) applied_epoch: Option<LeaderEpoch>,
     /// The metadata as of `applied`.
     pub(crate) image: MetadataImage,
     /// Partitions that clients do not use during an unclean election.

@@ -33,7 +33,11 @@ impl World {
             return Ok(());
         };
         let config = &self.swarm.log;
+        let is_newest = applied > self.catalog.applied;
         let settled = self.catalog.update_from_image(image, applied, config);
+        if is_newest {
+            self.catalog.applied_epoch = self.epoch_at_applied(id);
+        }
         self.note_elections();
         if settled.is_empty() {
             return Ok(());

@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 
 use thalweg_cluster::metadata_log::METADATA_PARTITION;
-use thalweg_model::{BrokerId, LeaderEpoch, LogIndex, Term, TopicPartition};
-use thalweg_replica::Conflicts;
+use thalweg_log::disk::SimDisk;
+use thalweg_model::{BrokerId, LeaderEpoch, LogIndex, Offset, Term, TopicPartition};
+use thalweg_replica::{Conflicts, Shard};
 
 use crate::node::{Crash, ReplicaStates, SimNode};
 use crate::violation::Violation;
@@ -160,6 +161,7 @@ impl World {
         if witnesses.all(|id| {
             let end = self.node(id).log_end(partition);
             end.is_none_or(|(end, _)| end < committed.unsigned_abs())
+                || partition == METADATA_PARTITION && self.has_other_metadata(id)
         }) {
             let now = self.schedule.now();
             self.trace.note(now, || {
@@ -171,34 +173,46 @@ impl World {
         }
     }
 
+    /// The leader epoch in which a node's log has the last metadata record that any node has applied.
+    pub(crate) fn epoch_at_applied(&self, id: BrokerId) -> Option<LeaderEpoch> {
+        let shard = self.nodes[Self::index(id)].shard()?;
+        let (group, _) = shard.local_replica(METADATA_PARTITION)?;
+        shard.epoch_of_record(
+            group,
+            Offset::new((self.catalog.applied.value() - 1).max(0)),
+        )
+    }
+
+    /// Whether a node's log is long enough only by the uncommitted records of a deposed leader.
+    fn has_other_metadata(&self, id: BrokerId) -> bool {
+        let epochs = self.epoch_at_applied(id).zip(self.catalog.applied_epoch);
+        epochs.is_some_and(|(own, committed)| own < committed)
+    }
+
     fn is_operator_due(&self) -> bool {
         let healed_us = self.schedule.now().0.saturating_sub(self.swarm.work_us);
         self.ending && healed_us >= GIVE_UP_AFTER_US
     }
 
-    /// Ends the checks of a partition that needs an unclean election: only this node's learner knows
-    /// that a restored replica had become the sole voter. All checks have applied until now.
-    pub(crate) fn give_up_if_sole_voter_is_restored(&mut self, id: BrokerId) {
-        let Some(shard) = self.nodes[Self::index(id)].shard() else {
-            return;
-        };
+    /// The partitions for which the operator holds an unclean election, because a restored voter waits
+    /// for a learner. That learner's log names it as the only voter, or adds a voter.
+    pub(crate) fn held_by_learners(&self) -> Vec<TopicPartition> {
         if !self.is_operator_due() {
-            return;
+            return Vec::new();
         }
+        let holds = |shard: &Shard<SimDisk>, partition| {
+            let (group, _) = shard.local_replica(partition)?;
+            let end = shard.log_end(group).filter(|it| it.is_learner)?;
+            let mut voters = end.voters.iter().filter_map(|it| shard.node_of(group, *it));
+            let is_restored = voters.any(|node| self.nodes[Self::index(node)].was_restored());
+            Some(is_restored && (end.voters.len() == 1 || shard.gains_voters(group)))
+        };
         let mut stopped = self.awaiting_election();
         stopped.retain(|&partition| {
-            let sole_voter = shard.local_replica(partition).and_then(|(group, _)| {
-                let end = shard.log_end(group)?;
-                let voter = end.voters.first().filter(|_| end.voters.len() == 1)?;
-                shard.node_of(group, *voter).filter(|_| end.is_learner)
-            });
-            sole_voter.is_some_and(|node| self.nodes[Self::index(node)].was_restored())
+            let mut shards = self.nodes.iter().filter_map(SimNode::shard);
+            shards.any(|shard| holds(shard, partition) == Some(true))
         });
-        for partition in stopped {
-            let line = || format!("{partition} needs an unclean election");
-            self.trace.note(self.schedule.now(), line);
-            self.catalog.mark_lost(partition);
-        }
+        stopped
     }
 
     /// Stops a node, gives it up and starts it again, if it has diverged because a restored node

@@ -58,8 +58,16 @@ impl World {
         self.schedule.after(delay, Event::HealNetwork);
     }
 
-    /// A controller chooses leaders for the partitions that have had none for a while.
+    /// A controller chooses leaders for the partitions that have had none for a while. Without the
+    /// setting, it does so only where an operator has to ask for that.
     pub(crate) fn elect_unclean(&mut self, id: BrokerId) {
+        let partitions = match self.swarm.unclean {
+            true => self.catalog.user_partitions(),
+            false => self.held_by_learners(),
+        };
+        if !self.swarm.unclean && partitions.is_empty() {
+            return;
+        }
         let now = self.schedule.now();
         let Some(image) = self.node(id).image_as_controller().cloned() else {
             self.elections
@@ -68,7 +76,7 @@ impl World {
             return;
         };
 
-        for partition in self.catalog.user_partitions() {
+        for partition in partitions {
             let Some(assignment) = image.partition(partition) else {
                 continue;
             };

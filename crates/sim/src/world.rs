@@ -416,14 +416,11 @@ impl World {
                 if self.swarm.production {
                     self.continue_restore(node);
                     self.handle_damage(node);
-                    if self.swarm.unclean {
-                        self.elect_unclean(node);
-                    }
+                    self.elect_unclean(node);
                     self.resume_partitions();
                     self.check_bucket(node)?;
                     self.check_isr(node)?;
                     self.give_up_if_bypassed(node);
-                    self.give_up_if_sole_voter_is_restored(node);
                 }
                 self.complete_reassignments(node)
             }

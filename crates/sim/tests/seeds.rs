@@ -693,6 +693,21 @@ fn sole_voter_with_a_flipped_bit_may_leave_its_partition_offline() {
         .reach(&[840_006_624], &events);
 }
 
+/// Only a learner had the entry that would promote it, and its leader was restored. The checks
+/// expected a leader without the unclean election that such a partition needs.
+#[test]
+fn election_ends_the_wait_of_a_restored_voter_for_a_learner() {
+    let events = [
+        "is restored",
+        "healed",
+        "has elected",
+        "continues without 0 acknowledged batches",
+    ];
+    production(5)
+        .saving_messages()
+        .reach(&[880_001_567], &events);
+}
+
 /// A node that was given up copied the metadata's snapshot for longer than it may stall. So it
 /// discarded that copy and rejoined, again and again.
 #[test]

@@ -24,7 +24,6 @@ fn restored_sole_voter_does_not_lead_with_its_stale_log() {
     }
 }
 
-/// Random runs end the checks of such a partition, in `give_up_if_sole_voter_is_restored`.
 #[test]
 fn advised_election_keeps_the_records_of_a_restored_sole_voters_learner() {
     for is_copy in [false, true] {
