@@ -195,7 +195,7 @@ impl World {
     }
 
     /// The partitions for which the operator holds an unclean election, because a restored voter waits
-    /// for a learner. That learner's log names it as the only voter, or adds a voter.
+    /// for a learner. That has the longest log, which names it as the only voter, or adds a voter.
     pub(crate) fn held_by_learners(&self) -> Vec<TopicPartition> {
         if !self.is_operator_due() {
             return Vec::new();
@@ -203,9 +203,14 @@ impl World {
         let holds = |shard: &Shard<SimDisk>, partition| {
             let (group, _) = shard.local_replica(partition)?;
             let end = shard.log_end(group).filter(|it| it.is_learner)?;
-            let mut voters = end.voters.iter().filter_map(|it| shard.node_of(group, *it));
-            let is_restored = voters.any(|node| self.nodes[Self::index(node)].was_restored());
-            Some(is_restored && (end.voters.len() == 1 || shard.gains_voters(group)))
+            let voters = end.voters.iter().filter_map(|it| shard.node_of(group, *it));
+            let voters = Vec::from_iter(voters.map(|node| &self.nodes[Self::index(node)]));
+            let mut ends = voters.iter().filter_map(|it| it.replica_end(partition));
+            Some(
+                voters.iter().any(|it| it.was_restored())
+                    && ends.all(|it| it.last < end.last)
+                    && (end.voters.len() == 1 || shard.gains_voters(group)),
+            )
         };
         let mut stopped = self.awaiting_election();
         stopped.retain(|&partition| {

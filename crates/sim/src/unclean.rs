@@ -5,7 +5,7 @@
 //! clients meanwhile. Then the records that the elected replica's disk lacked are removed from the
 //! oracle, and all checks apply again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_cluster::remains;
 use thalweg_cluster::unclean::Survival;
@@ -16,6 +16,7 @@ use thalweg_replica::{LogEnd, SalvageJob, Shard};
 
 use crate::node::SimNode;
 use crate::oracle::ReplicaContents;
+use crate::violation::Violation;
 use crate::world::{Event, World};
 
 /// How long a partition has no leader before the controller acts: `broker.session.timeout.ms`.
@@ -35,6 +36,8 @@ pub(crate) struct Elections {
     suspended: BTreeMap<TopicPartition, (Tick, Vec<ReplicaContents>)>,
     /// What a scenario has left readable in the damaged replica of each node.
     pub(crate) salvageable: BTreeMap<BrokerId, ReplicaContents>,
+    /// The partitions whose election is to keep the records of a learner, and must lose none.
+    for_learners: BTreeSet<TopicPartition>,
     pub(crate) count: u64,
     /// Acknowledged batches that elected replicas lacked.
     pub(crate) batches_lost: u64,
@@ -100,6 +103,9 @@ impl World {
                 continue;
             }
             self.elections.offline.remove(&(id, partition));
+            if !self.swarm.unclean {
+                self.elections.for_learners.insert(partition);
+            }
             self.hold_election(id, &image, partition, &ends);
         }
     }
@@ -227,7 +233,7 @@ impl World {
     }
 
     /// Resumes the suspended partitions that are now served only by their new replicas.
-    pub(crate) fn resume_partitions(&mut self) {
+    pub(crate) fn resume_partitions(&mut self) -> Result<(), Violation> {
         let now = self.schedule.now();
         for (partition, (since, all)) in std::mem::take(&mut self.elections.suspended) {
             if !self.catalog.user_partitions().contains(&partition) {
@@ -249,8 +255,13 @@ impl World {
             self.trace.note(now, || {
                 format!("{partition} continues without {lost} acknowledged batches")
             });
+            if lost > 0 && self.elections.for_learners.contains(&partition) {
+                let rule = "the election of a restored voter's learner loses nothing";
+                return Err(Violation::new(rule, format!("{partition}: {lost} batches")));
+            }
             self.catalog.resume(partition);
         }
+        Ok(())
     }
 
     fn has_new_replicas_only(&self, partition: TopicPartition) -> bool {

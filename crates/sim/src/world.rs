@@ -417,7 +417,7 @@ impl World {
                     self.continue_restore(node);
                     self.handle_damage(node);
                     self.elect_unclean(node);
-                    self.resume_partitions();
+                    self.resume_partitions()?;
                     self.check_bucket(node)?;
                     self.check_isr(node)?;
                     self.give_up_if_bypassed(node);
