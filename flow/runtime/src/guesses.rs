@@ -19,25 +19,29 @@ fn within<'a>((topic, field): &'a Column, column: &Column) -> Option<&'a str> {
 }
 
 impl Job {
+    fn untyped(&self) -> Vec<Column> {
+        let mut fields = PinnedCatalog::untyped(self.definitions());
+        fields.extend_from_slice(&self.untyped_of_query);
+        fields
+    }
+
+    /// Guards such fields in the job of a query, which `catalog` has just planned.
+    #[doc(hidden)]
+    pub fn guard_guesses_of(&mut self, catalog: &LiveCatalog) -> Result<()> {
+        // The catalog also remembers the topics of other queries, which this one may have declared.
+        if self.plan.is_exact(0) {
+            self.untyped_of_query = catalog.untyped();
+        }
+        self.check_guesses()
+    }
+
     /// Fails if the job sorts or compares such a field.
     pub(crate) fn check_guesses(&self) -> Result<()> {
-        self.check_order_of(&PinnedCatalog::untyped(self.definitions()), false)
-    }
-
-    /// Does the same for the job of a query, which `catalog` has just planned.
-    #[doc(hidden)]
-    pub fn check_guesses_of(&self, catalog: &LiveCatalog) -> Result<()> {
-        match self.plan.is_exact(0) {
-            true => self.check_order_of(&catalog.untyped(), true),
-            false => Ok(()),
-        }
-    }
-
-    fn check_order_of(&self, fields: &[Column], is_query: bool) -> Result<()> {
+        let fields = self.untyped();
         if fields.is_empty() {
             return Ok(());
         }
-        let mut uses = uses_of_text(self, is_query).into_iter();
+        let mut uses = uses_of_text(self).into_iter();
         match uses.find(|it| matches!(it.1, Use::Ordered) && fields.contains(&it.0)) {
             Some(((topic, field), _)) => Err(format!(
                 "field `{field}` of topic '{topic}' had only NULLs when it was sampled for this job, so its order is not known; cast it to the type of its values, such as BIGINT or TEXT"
@@ -79,10 +83,15 @@ fn has_number(value: &Value, data_type: &DataType, rest: &str) -> bool {
 
 /// Returns the places of such fields that a job does more with than cast them and test them for NULL.
 fn places(job: &Job) -> Vec<Place> {
-    let (mut fields, mut places) = (PinnedCatalog::untyped(job.definitions()), Vec::new());
-    let uses = (!fields.is_empty()).then(|| uses_of_text(job, false));
+    let (mut fields, mut places) = (job.untyped(), Vec::new());
+    let uses = (!fields.is_empty()).then(|| uses_of_text(job));
     let mut uses = uses.unwrap_or_default();
-    uses.retain(|it| !matches!(&it.1, Use::Passed(name) if name == CAST));
+    uses.retain(|it| match &it.1 {
+        Use::Passed(name) => name != CAST,
+        // A query only prints its results.
+        Use::Stored => job.untyped_of_query.is_empty(),
+        _ => true,
+    });
     fields.retain(|field| uses.iter().any(|it| within(field, &it.0).is_some()));
 
     for (source, table) in job.plan.sources.iter().map(|it| &it.table).enumerate() {
@@ -103,10 +112,10 @@ fn places(job: &Job) -> Vec<Place> {
     places
 }
 
-/// Returns a flag that the engine sets when the job takes a number in such a field for text.
+/// Lets the engine set [`Job::has_numbers_as_text`], and returns that flag.
 pub(crate) fn watch(job: &Job, engine: &mut Engine) -> Arc<AtomicBool> {
-    let (places, has_numbers) = (places(job), Arc::<AtomicBool>::default());
-    let (name, flag) = (job.name.clone(), Arc::clone(&has_numbers));
+    let (places, name) = (places(job), job.name.clone());
+    let flag = Arc::clone(&job.has_numbers_as_text);
     let has_one = |place: &Place, rows: &[Row]| {
         let mut values = rows.iter().filter_map(|it| it.values.get(place.column));
         values.any(|it| has_number(it, &place.data_type, &place.rest))
@@ -122,5 +131,5 @@ pub(crate) fn watch(job: &Job, engine: &mut Engine) -> Arc<AtomicBool> {
             );
         }
     }));
-    has_numbers
+    Arc::clone(&job.has_numbers_as_text)
 }

@@ -191,14 +191,9 @@ fn is_cast(expr: &Expr, argument: usize) -> bool {
     function.name() == CAST || casts > 0 && casts == words.filter(|it| *it == name).count()
 }
 
-/// Returns what a job of any release does with the texts in its inputs. The job of a query has no
-/// stored definitions, which would tell its undeclared tables from the others.
-pub(crate) fn uses_of_text(job: &Job, is_query: bool) -> Vec<(Column, Use)> {
-    let undeclared = match is_query {
-        true => vec![true; job.plan.nodes.len()],
-        false => undeclared_nodes(job),
-    };
-    Hazards::in_plan_of(job, undeclared).uses
+/// Returns what the statements of a job do with the texts in its inputs, whatever their rules are.
+pub(crate) fn uses_of_text(job: &Job) -> Vec<(Column, Use)> {
+    Hazards::in_plan_of(job, vec![true; job.plan.nodes.len()]).uses
 }
 
 impl Hazards {
@@ -340,7 +335,14 @@ impl Hazards {
             }
             Keyed::Rank(rank) => (&[], &rank.order, false),
             Keyed::Sort(_, order) => (&[], order, false),
-            Keyed::Sessions(..) | Keyed::Pattern(_) => (&[], &[], false),
+            Keyed::Sessions(..) => (&[], &[], false),
+            // Its conditions and measures may do anything with any column.
+            Keyed::Pattern(_) => {
+                for origin in &input {
+                    self.note(origin, &|| Use::Passed("MATCH_RECOGNIZE".to_owned()));
+                }
+                (&[], &[], false)
+            }
         };
         for origin in &key {
             self.note(origin, &|| Use::Grouped);

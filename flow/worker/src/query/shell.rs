@@ -271,7 +271,7 @@ async fn print_stream(query: &mut StreamingQuery, printer: &mut Printer) -> Resu
 }
 
 fn warn_of(query: &mut StreamingQuery) {
-    if let Some(text) = query.take_warning() {
+    for text in query.take_warnings() {
         eprintln!("warning: {text}");
     }
 }

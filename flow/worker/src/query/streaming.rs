@@ -13,6 +13,9 @@ use flow_state::{Error, Result};
 use futures::{StreamExt, stream};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
+const NUMBERS_AS_TEXT: &str = "the query takes numbers for text, where 9 comes after 100, in a field that had only NULLs \
+    when it began; repeat it, or cast the field to BIGINT, DOUBLE PRECISION or TEXT";
+
 /// A running query, with the channel on which its rows arrive.
 pub(super) struct StreamingQuery {
     job: RunningJob,
@@ -23,8 +26,8 @@ pub(super) struct StreamingQuery {
     updates: bool,
     /// The rows that a LIMIT still allows.
     remaining: usize,
-    /// The job sets it. It is gone once the client has been told.
-    has_lost_digits: Option<Arc<AtomicBool>>,
+    /// The flags that the job can set, each with its warning, until the client has been told.
+    warnings: Vec<(Arc<AtomicBool>, String)>,
     _slot: OwnedSemaphorePermit,
 }
 
@@ -69,8 +72,16 @@ impl StreamingQuery {
         );
         let (sender, results) = mpsc::channel(1);
         job.results = Some(sender);
-        let has_lost_digits = Some(Arc::default());
-        job.has_lost_digits.clone_from(&has_lost_digits);
+        let warnings = vec![
+            (
+                Arc::clone(job.has_lost_digits.insert(Arc::default())),
+                format!("the query {DIGITS_LOST}; {DIGITS_REMEDY}"),
+            ),
+            (
+                Arc::clone(&job.has_numbers_as_text),
+                NUMBERS_AS_TEXT.to_owned(),
+            ),
+        ];
         Ok(Self {
             job: RunningJob::start(job, environment)?,
             results,
@@ -78,7 +89,7 @@ impl StreamingQuery {
             is_padded,
             updates,
             remaining,
-            has_lost_digits,
+            warnings,
             _slot: slot,
         })
     }
@@ -102,11 +113,10 @@ impl StreamingQuery {
         Ok(Some(self.batch(&rows.collect::<Vec<_>>())?))
     }
 
-    /// Says once that the rows so far may differ from those of PostgreSQL.
-    pub(super) fn take_warning(&mut self) -> Option<String> {
-        self.has_lost_digits
-            .take_if(|it| it.load(Ordering::Relaxed))?;
-        Some(format!("the query {DIGITS_LOST}; {DIGITS_REMEDY}"))
+    /// Says once for each cause that the rows so far may differ from those of PostgreSQL.
+    pub(super) fn take_warnings(&mut self) -> Vec<String> {
+        let due = (self.warnings).extract_if(.., |it| it.0.load(Ordering::Relaxed));
+        due.map(|it| it.1).collect()
     }
 
     fn batch(&self, rows: &[Vec<Value>]) -> flow_query::Result<RecordBatch> {
@@ -118,7 +128,7 @@ impl StreamingQuery {
         let schema = self.batch(&[])?.schema();
         let batches = stream::try_unfold((self, notices), |(mut query, notices)| async {
             let next = query.next().await;
-            notices.extend(query.take_warning());
+            notices.extend(query.take_warnings());
             match next? {
                 Some(batch) => Ok(Some((batch, (query, notices)))),
                 None => Ok(query.stop().await.map(|()| None)?),

@@ -225,6 +225,9 @@ fn numbers_outside_the_sample_or_not_finite_keep_their_order() {
     view("count(*) FILTER (WHERE (b).c > '5') AS n").fails_with("field `b.c` of topic 't'");
     let streamed = "SELECT max(a) FROM t /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */";
     flow("sql -f job.sql", streamed).fails_with(refusal);
+    let joined = "CREATE TABLE d (n INT) WITH ('connector' = 'datagen', 'number-of-rows' = '1');
+        CREATE TABLE j AS SELECT max(a) AS a FROM t, d";
+    flow("run job.sql --name j", joined).fails_with(refusal);
     let casts = "max(CAST(a AS BIGINT)) AS a, max(CAST(s AS TEXT)) AS s";
     view(casts).succeeds();
     let unordered = "CREATE TABLE u AS SELECT string_agg(s, ',' ORDER BY x) AS s

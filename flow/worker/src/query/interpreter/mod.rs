@@ -310,7 +310,7 @@ impl Interpreter {
         let mut job = script
             .with_warnings(script.job(plan, Some("query"))?)
             .in_cluster(&client.catalog.cluster);
-        job.check_guesses_of(&client.catalog)?;
+        job.guard_guesses_of(&client.catalog)?;
         job.memory.take_if(|_| is_remote);
         let slot = client.cached.turns.of_stream()?;
         Ok(Output::Stream(Box::new(StreamingQuery::start(

@@ -163,8 +163,23 @@ fn a_view_that_takes_numbers_for_text_tells_its_readers_until_it_casts_them() {
         let statement = format!("CREATE MATERIALIZED VIEW {name} AS {query}");
         cluster.psql(&statement).succeeds();
     }
+    let stream = |test: &str| {
+        let input = "t /*+ OPTIONS('scan.bounded.mode' = 'unbounded') */";
+        let query = format!("SELECT 'row' || id AS r FROM {input} WHERE id = 1 OR {test} LIMIT 2");
+        cluster.shell(&query)
+    };
+    let mut streams = ["(a, id) > ('50', 0)", "a::bigint > 50"].map(stream);
+    for query in &streams {
+        wait_until("the query runs", || query.stdout().contains("row1"));
+    }
     send(&cluster, 2, "9", r#""Nan""#);
     send(&cluster, 3, "100", "null");
+    for (query, (row, is_told)) in streams.iter_mut().zip([("row2", true), ("row3", false)]) {
+        assert_eq!(query.exit_code(), Some(0));
+        assert!(query.stdout().contains(row));
+        assert_eq!(query.stderr().contains(notice), is_told);
+    }
+    drop(streams);
     cluster.becomes("SELECT count(*) FROM nested", "3\n");
     cluster.becomes_with_notice("SELECT a FROM above", "9\n", notice);
     cluster.becomes_with_notice("SELECT a FROM picked", "100\n", notice);
