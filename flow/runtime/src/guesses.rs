@@ -25,13 +25,10 @@ impl Job {
         fields
     }
 
-    /// Guards such fields in the job of a query, which `catalog` has just planned.
+    /// Guards such fields in the job of a query. `catalog` has planned [that query alone](LiveCatalog::for_statement).
     #[doc(hidden)]
     pub fn guard_guesses_of(&mut self, catalog: &LiveCatalog) -> Result<()> {
-        // The catalog also remembers the topics of other queries, which this one may have declared.
-        if self.plan.is_exact(0) {
-            self.untyped_of_query = catalog.untyped();
-        }
+        self.untyped_of_query = catalog.untyped();
         self.check_guesses()
     }
 
@@ -75,7 +72,8 @@ fn has_number(value: &Value, data_type: &DataType, rest: &str) -> bool {
             })
         }
         (Value::String(text), _) if rest.is_empty() => {
-            serde_json::from_str::<serde_json::Number>(text.as_str()).is_ok()
+            matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity")
+                || serde_json::from_str::<serde_json::Number>(text.as_str()).is_ok()
         }
         _ => false,
     }

@@ -1,6 +1,6 @@
 //! The tables of a cluster as they are now, for the planner.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use flow_connector_api::table::wait;
@@ -75,10 +75,10 @@ pub struct LiveCatalog {
     /// The connection settings of the cluster.
     pub cluster: ClusterConfig,
     rights: Option<Arc<Rights>>,
-    client: OnceCell<Arc<Client>>,
+    client: Arc<OnceCell<Arc<Client>>>,
     delegate: Option<Delegate>,
-    /// The untyped fields of each topic, and of its typed table, when a query last asked for that.
-    untyped: Mutex<BTreeMap<(String, bool), Vec<String>>>,
+    /// Each topic that it has declared, with each field that had only NULLs.
+    untyped: Mutex<BTreeSet<(String, String)>>,
 }
 
 impl LiveCatalog {
@@ -90,7 +90,7 @@ impl LiveCatalog {
         Arc::new(Self {
             cluster,
             rights,
-            client: OnceCell::new(),
+            client: Arc::default(),
             delegate: None,
             untyped: Mutex::default(),
         })
@@ -102,8 +102,20 @@ impl LiveCatalog {
         Arc::new(Self {
             cluster,
             rights: None,
-            client: OnceCell::new(),
+            client: Arc::default(),
             delegate: Some(delegate),
+            untyped: Mutex::default(),
+        })
+    }
+
+    /// Returns a catalog on the same connection, which has declared no table yet.
+    #[doc(hidden)]
+    pub fn for_statement(&self) -> Arc<Self> {
+        Arc::new(Self {
+            cluster: self.cluster.clone(),
+            rights: self.rights.clone(),
+            client: Arc::clone(&self.client),
+            delegate: None,
             untyped: Mutex::default(),
         })
     }
@@ -133,13 +145,8 @@ impl LiveCatalog {
         self.client.get_or_try_init(connect).await
     }
 
-    /// Returns each topic with each field that had only NULLs when a query last asked for its table.
     pub(crate) fn untyped(&self) -> Vec<(String, String)> {
-        let mut found = Vec::new();
-        for ((topic, _), names) in &*lock(&self.untyped) {
-            found.extend(names.iter().map(|it| (topic.clone(), it.clone())));
-        }
-        found
+        Vec::from_iter(lock(&self.untyped).clone())
     }
 
     /// Looks up a table.
@@ -305,11 +312,8 @@ impl Catalog for LiveCatalog {
         access: Access,
     ) -> Result<Option<String>, String> {
         self.declaration(schema, name, access, |table| {
-            let key = (name.to_owned(), schema == Some(TYPED_SCHEMA));
-            match table.untyped.is_empty() {
-                true => lock(&self.untyped).remove(&key),
-                false => lock(&self.untyped).insert(key, table.untyped.to_vec()),
-            };
+            let fields = table.untyped.iter();
+            lock(&self.untyped).extend(fields.map(|it| (name.to_owned(), it.clone())));
         })
     }
 

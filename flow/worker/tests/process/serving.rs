@@ -225,9 +225,20 @@ fn numbers_outside_the_sample_or_not_finite_keep_their_order() {
     view("count(*) FILTER (WHERE (b).c > '5') AS n").fails_with("field `b.c` of topic 't'");
     let streamed = "SELECT max(a) FROM t /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */";
     flow("sql -f job.sql", streamed).fails_with(refusal);
-    let joined = "CREATE TABLE d (n INT) WITH ('connector' = 'datagen', 'number-of-rows' = '1');
-        CREATE TABLE j AS SELECT max(a) AS a FROM t, d";
-    flow("run job.sql --name j", joined).fails_with(refusal);
+    let declared = "CREATE TABLE d (n INT) WITH ('connector' = 'datagen', 'number-of-rows' = '1')";
+    let joined = format!("{declared}; CREATE TABLE j AS SELECT max(a) AS a FROM t, d");
+    flow("run job.sql --name j", &joined).fails_with(refusal);
+    flow("sql -f job.sql", &format!("{declared}; {streamed}, d")).fails_with(refusal);
+    // A declared type is no guess, whatever an earlier query has found in that topic.
+    let as_text = format!(
+        "SELECT count(a) FROM t /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */;
+        CREATE TABLE own (a STRING) WITH ('connector' = 'kafka', 'topic' = 't', 'format' = 'json',
+            'properties.bootstrap.servers' = '{}', 'scan.startup.mode' = 'earliest-offset');
+        SELECT coalesce(max(a), 'none') AS a FROM own /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */",
+        broker.address
+    );
+    let found = flow("sql -f job.sql -o csv", &as_text).succeeds();
+    assert!(found.ends_with("none\n"), "{found}");
     let casts = "max(CAST(a AS BIGINT)) AS a, max(CAST(s AS TEXT)) AS s";
     view(casts).succeeds();
     let unordered = "CREATE TABLE u AS SELECT string_agg(s, ',' ORDER BY x) AS s

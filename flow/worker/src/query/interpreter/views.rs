@@ -1,9 +1,11 @@
 //! The views of a script. In Flink, and in the shell and the console of release 0.5.0, they last for
 //! a session. So where storing one would make such a script fail, it counts as declared.
 
+use std::sync::Arc;
+
 use flow_plan::{Plan, Position};
 use flow_query::Error;
-use flow_runtime::catalog::lock;
+use flow_runtime::catalog::{LiveCatalog, lock};
 use flow_sql::{Command, DroppedTable, NewView, Outcome, Session, TableKind};
 
 use super::{Entrance, Failure, Interpreter, Origin, Reply};
@@ -30,7 +32,7 @@ impl Interpreter {
                 let needs_them = !stored.can_plan(sql) && declared.can_plan(sql);
                 needs_them.then(|| declared.command(sql, &[]).ok()?)?
             });
-            command = declared.await.unwrap_or(command);
+            command = declared.await.map_or(command, |it| it.0);
         }
         self.apply(command, entrance).await
     }
@@ -124,7 +126,7 @@ impl Interpreter {
         &self,
         sql: &str,
         failure: &Failure,
-    ) -> Option<Box<Plan>> {
+    ) -> Option<(Box<Plan>, Arc<LiveCatalog>)> {
         if matches!(failure, Failure::Running(error) if !error.is_of_text()) {
             return None;
         }
@@ -143,10 +145,10 @@ impl Interpreter {
         &self,
         sql: &str,
         plan: fn(&Session<'_>, &mut Session<'_>, &str) -> Option<T>,
-    ) -> Option<T> {
+    ) -> Option<(T, Arc<LiveCatalog>)> {
         let (views, sql) = (lock(&self.stored_views).clone(), sql.to_owned());
         views.iter().find(|it| flow_sql::has_name(&sql, &it.0))?;
-        let planned = self.session.with(&self.client, move |stored| {
+        let planned = self.session.plan(&self.client, move |stored| {
             let mut declared = stored.clone();
             for (_, statement) in views {
                 // A view that cannot be declared stays the stored one.
@@ -154,6 +156,7 @@ impl Interpreter {
             }
             plan(stored, &mut declared, &sql)
         });
-        planned.await.ok()?
+        let (result, catalog) = planned.await.ok()?;
+        Some((result?, catalog))
     }
 }

@@ -159,33 +159,46 @@ fn a_view_that_takes_numbers_for_text_tells_its_readers_until_it_casts_them() {
             "SELECT sum(round(a::numeric, 1)) AS s, count(a), max(b[1].d) FROM t WHERE a IS NOT NULL",
         ),
         ("picked", "SELECT (SELECT a FROM t WHERE id = 3) AS a"),
+        (
+            "matched",
+            "SELECT * FROM t MATCH_RECOGNIZE (ORDER BY _timestamp MEASURES P.id AS id PATTERN (P) DEFINE P AS P.a > '99')",
+        ),
     ] {
         let statement = format!("CREATE MATERIALIZED VIEW {name} AS {query}");
         cluster.psql(&statement).succeeds();
     }
-    let stream = |test: &str| {
-        let input = "t /*+ OPTIONS('scan.bounded.mode' = 'unbounded') */";
-        let query = format!("SELECT 'row' || id AS r FROM {input} WHERE id = 1 OR {test} LIMIT 2");
-        cluster.shell(&query)
+    let stream = |(others, test): (&str, &str)| {
+        cluster.shell(&format!(
+            "CREATE TABLE d (n INT) WITH ('connector' = 'datagen', 'number-of-rows' = '1');
+            SELECT 'row' || CAST(id AS VARCHAR) AS r FROM t /*+ OPTIONS('scan.bounded.mode' = 'unbounded') */{others}
+            WHERE id = 1 OR {test} LIMIT 2"
+        ))
     };
-    let mut streams = ["(a, id) > ('50', 0)", "a::bigint > 50"].map(stream);
+    let pairs = ("", "(a, id) > ('50', 0)");
+    let mut streams = [pairs, ("", "a::bigint > 50"), (", d", "a = '100'")].map(stream);
     for query in &streams {
         wait_until("the query runs", || query.stdout().contains("row1"));
     }
     send(&cluster, 2, "9", r#""Nan""#);
     send(&cluster, 3, "100", "null");
-    for (query, (row, is_told)) in streams.iter_mut().zip([("row2", true), ("row3", false)]) {
+    let expected = [("row2", true), ("row3", false), ("row3", true)];
+    for (query, (row, is_told)) in streams.iter_mut().zip(expected) {
         assert_eq!(query.exit_code(), Some(0));
         assert!(query.stdout().contains(row));
         assert_eq!(query.stderr().contains(notice), is_told);
     }
     drop(streams);
+    let mut repeated = stream(pairs);
+    assert_eq!(repeated.exit_code(), Some(0));
+    assert!(repeated.stdout().contains("row3") && !repeated.stderr().contains(notice));
+    drop(repeated);
     cluster.becomes("SELECT count(*) FROM nested", "3\n");
     cluster.becomes_with_notice("SELECT a FROM above", "9\n", notice);
     cluster.becomes_with_notice("SELECT a FROM picked", "100\n", notice);
 
     cluster.becomes_with_notice("SELECT * FROM spellings", "2\n", notice);
     cluster.becomes_with_notice("SELECT * FROM pairs", "2\n", notice);
+    cluster.becomes_with_notice("SELECT count(*) FROM matched", "0\n", notice);
     cluster.becomes("SELECT * FROM casts", "109.0|2|7\n");
     let again = "DROP MATERIALIZED VIEW pairs;
         CREATE MATERIALIZED VIEW pairs AS SELECT id FROM t WHERE (a, id) > ('50', 0)";
