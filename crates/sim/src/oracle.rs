@@ -57,6 +57,8 @@ struct Partition {
     requested_deletion: i64,
     /// The epoch of the last election that may have salvaged a log with gaps.
     salvaged_in: Option<LeaderEpoch>,
+    /// What `requested_deletion` was at the last salvage.
+    deleted_before_salvage: i64,
 }
 
 /// The batches in one replica's log.
@@ -296,9 +298,10 @@ impl Oracle {
                 base == next
             };
             let follows_lost_records = base > next
-                && state
-                    .salvaged_in
-                    .is_some_and(|epoch| batch.header().leader_epoch < epoch.value());
+                && (base <= state.deleted_before_salvage
+                    || state
+                        .salvaged_in
+                        .is_some_and(|epoch| batch.header().leader_epoch < epoch.value()));
             if !(is_contiguous || follows_lost_records) || end.value() <= next {
                 let detail = format!("{partition}: {base}..{end} where {next} was due");
                 return Err(Violation::new("a reader finds no gap", detail));
@@ -346,6 +349,13 @@ impl Oracle {
             }
         }
         Ok(())
+    }
+
+    /// Accepts gaps among the deleted records. A salvage can join an old log that still has some of
+    /// them to a newer one that starts later.
+    pub(crate) fn note_salvage(&mut self, partition: TopicPartition) {
+        let state = self.partition_mut(partition);
+        state.deleted_before_salvage = state.requested_deletion;
     }
 
     /// Accepts gaps before the batches of earlier epochs, as a salvage leaves them (ADR 0036).

@@ -150,13 +150,11 @@ impl World {
             let lender = self.nodes[Self::index(node)].lender(partition);
             lender.map_or_else(|| Ok(Vec::new()), |lender| lender.lend(wanted))
         });
-        // A log that awaits its deletion has no stored start, so what was deleted from it is a gap.
-        // So is a batch with a flipped bit in a kept folder.
+        self.oracle.note_salvage(partition);
+        // A batch that a kept folder has lost, or that has a flipped bit there, is a gap too.
         let node = &self.nodes[Self::index(id)];
         if let Some(elected) = self.elections.last.get(&partition)
-            && (node.with_gaps.contains(&partition)
-                || node.has_flipped_folder(partition)
-                || node.shard().is_some_and(Shard::has_pending_removals))
+            && (node.with_gaps.contains(&partition) || node.has_flipped_folder(partition))
         {
             let epoch = LeaderEpoch::from(elected.term);
             self.oracle.allow_gaps_before(partition, epoch);

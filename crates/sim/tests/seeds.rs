@@ -802,6 +802,19 @@ fn only_replica_deletes_records_without_space_for_a_producer_snapshot() {
         .reach(&[785_000_616], &events);
 }
 
+/// The salvage joins a kept folder to the borrowed log of a node that has deleted records since.
+/// Only those are missing in between.
+#[test]
+fn salvage_lacks_only_deleted_records_between_an_old_folder_and_a_borrowed_log() {
+    let events = ["delete records", "has elected", "that are lost"];
+    production(2)
+        .saving_messages()
+        .reach(&[885_001_992], &events);
+    production(3)
+        .saving_messages()
+        .reach(&[885_002_365], &events);
+}
+
 #[test]
 fn nodes_erase_their_journals_under_faults() {
     runs(Lag, 3, 2).sample([5_000_000, 5_000_001]);
