@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use flow_engine::Engine;
 use flow_model::{DataType, Row, Value};
+use flow_plan::Table;
+use flow_sql::UNTYPED_FIELDS;
 use flow_state::Result;
 
-use crate::catalog::{LiveCatalog, PinnedCatalog};
 use crate::hazards::{CAST, Column, Use, uses_of_text};
 use crate::job::Job;
 
@@ -18,30 +19,33 @@ fn within<'a>((topic, field): &'a Column, column: &Column) -> Option<&'a str> {
     rest.filter(|it| it.is_empty() || it.starts_with('.'))
 }
 
+/// Returns such fields of a table.
+fn untyped(table: &Table) -> Vec<Column> {
+    let topic = table.options.get("topic").unwrap_or_default().trim();
+    let names = table.options.get(UNTYPED_FIELDS);
+    let names = names.and_then(|it| serde_json::from_str::<Vec<String>>(it).ok());
+    let names = names.into_iter().flatten();
+    names.map(|it| (topic.to_owned(), it)).collect()
+}
+
+/// Returns what a job does with the texts in the tables that have such fields.
+fn uses(job: &Job) -> Vec<(Column, Use)> {
+    let has_some = |table: &Table| table.options.get(UNTYPED_FIELDS).is_some();
+    match job.plan.sources.iter().any(|it| has_some(&it.table)) {
+        true => uses_of_text(job, has_some),
+        false => Vec::new(),
+    }
+}
+
 impl Job {
-    fn untyped(&self) -> Vec<Column> {
-        let mut fields = PinnedCatalog::untyped(self.definitions());
-        fields.extend_from_slice(&self.untyped_of_query);
-        fields
-    }
-
-    /// Guards such fields in the job of a query. `catalog` has planned [that query alone](LiveCatalog::for_statement).
-    #[doc(hidden)]
-    pub fn guard_guesses_of(&mut self, catalog: &LiveCatalog) -> Result<()> {
-        self.untyped_of_query = catalog.untyped();
-        self.check_guesses()
-    }
-
     /// Fails if the job sorts or compares such a field.
-    pub(crate) fn check_guesses(&self) -> Result<()> {
-        let fields = self.untyped();
-        if fields.is_empty() {
-            return Ok(());
-        }
-        let mut uses = uses_of_text(self).into_iter();
+    #[doc(hidden)]
+    pub fn check_guesses(&self) -> Result<()> {
+        let fields = Vec::from_iter(self.plan.sources.iter().flat_map(|it| untyped(&it.table)));
+        let mut uses = uses(self).into_iter();
         match uses.find(|it| matches!(it.1, Use::Ordered) && fields.contains(&it.0)) {
             Some(((topic, field), _)) => Err(format!(
-                "field `{field}` of topic '{topic}' had only NULLs when it was sampled for this job, so its order is not known; cast it to the type of its values, such as BIGINT or TEXT"
+                "field `{field}` of topic '{topic}' had only NULLs when it was sampled for this job, so its order is not known; cast it to the type of its values, such as BIGINT or VARCHAR"
             )
             .into()),
             None => Ok(()),
@@ -81,24 +85,21 @@ fn has_number(value: &Value, data_type: &DataType, rest: &str) -> bool {
 
 /// Returns the places of such fields that a job does more with than cast them and test them for NULL.
 fn places(job: &Job) -> Vec<Place> {
-    let (mut fields, mut places) = (job.untyped(), Vec::new());
-    let uses = (!fields.is_empty()).then(|| uses_of_text(job));
-    let mut uses = uses.unwrap_or_default();
+    let (mut uses, mut places) = (uses(job), Vec::new());
     uses.retain(|it| match &it.1 {
         Use::Passed(name) => name != CAST,
         // A query only prints its results.
-        Use::Stored => job.untyped_of_query.is_empty(),
+        Use::Stored => job.plan.sinks.iter().any(|it| !it.is_query),
         _ => true,
     });
-    fields.retain(|field| uses.iter().any(|it| within(field, &it.0).is_some()));
 
     for (source, table) in job.plan.sources.iter().map(|it| &it.table).enumerate() {
-        let topic = table.options.get("topic").unwrap_or_default().trim();
+        let mut fields = untyped(table);
+        fields.retain(|field| uses.iter().any(|it| within(field, &it.0).is_some()));
         for (at, column) in table.columns.iter().enumerate() {
-            let origin = (topic.to_owned(), column.name.clone());
             places.extend(fields.iter().filter_map(|field| {
                 Some(Place {
-                    rest: within(field, &origin)?.to_owned(),
+                    rest: within(field, &(field.0.clone(), column.name.clone()))?.to_owned(),
                     source,
                     field: field.clone(),
                     column: at,

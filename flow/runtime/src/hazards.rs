@@ -191,9 +191,13 @@ fn is_cast(expr: &Expr, argument: usize) -> bool {
     function.name() == CAST || casts > 0 && casts == words.filter(|it| *it == name).count()
 }
 
-/// Returns what the statements of a job do with the texts in its inputs, whatever their rules are.
-pub(crate) fn uses_of_text(job: &Job) -> Vec<(Column, Use)> {
-    Hazards::in_plan_of(job, vec![true; job.plan.nodes.len()]).uses
+/// Returns what the statements of a job do with the texts in some of its sources, whatever their rules are.
+pub(crate) fn uses_of_text(job: &Job, selects: impl Fn(&Table) -> bool) -> Vec<(Column, Use)> {
+    let is_visited = |node: &Node| match node.operator {
+        Operator::Source(source, _) => selects(&job.plan.sources[source].table),
+        _ => true,
+    };
+    Hazards::in_plan_of(job, job.plan.nodes.iter().map(is_visited).collect()).uses
 }
 
 impl Hazards {

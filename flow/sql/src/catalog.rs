@@ -26,6 +26,9 @@ pub const COLUMN_COMMENT: &str = "sink.comment.";
 pub const REPLACES_TABLE: &str = "sink.replaces-table";
 /// The option of a table that shows a topic: each record is one row, also a tombstone.
 pub const ROW_PER_RECORD: &str = "scan.row-per-record";
+/// The option with a JSON array of the fields that are text only because they had no value in a topic's sample.
+#[doc(hidden)]
+pub const UNTYPED_FIELDS: &str = "scan.untyped-fields";
 /// The column for the key of a record.
 pub const KEY_COLUMN: &str = "_key";
 /// The other columns that every topic has.

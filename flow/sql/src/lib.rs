@@ -19,7 +19,8 @@ pub use catalog::{
 };
 #[doc(hidden)]
 pub use catalog::{
-    DEFAULT_SCHEMA, MARKS_CHANGES, TYPED_SCHEMA, declaration_with, record_columns, view_declaration,
+    DEFAULT_SCHEMA, MARKS_CHANGES, TYPED_SCHEMA, UNTYPED_FIELDS, declaration_with, record_columns,
+    view_declaration,
 };
 #[doc(hidden)]
 pub use command::{

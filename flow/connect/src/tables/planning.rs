@@ -112,6 +112,7 @@ fn check_remaining_options(options: &Options) -> Result<(), String> {
     secrets::check(options)?;
     idle_timeout(options)?;
     emit_strategy(options)?;
+    options.accept(&[flow_sql::UNTYPED_FIELDS]);
     // Partitions are always read in event-time order.
     options.accept(&[
         "scan.parallelism",

@@ -1,6 +1,6 @@
 //! The tables of a cluster as they are now, for the planner.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use flow_connector_api::table::wait;
@@ -47,6 +47,12 @@ pub(crate) struct Current {
 }
 
 impl Current {
+    /// Returns the value of the option [`flow_sql::UNTYPED_FIELDS`], if it needs that.
+    pub(super) fn untyped_fields(&self) -> Option<String> {
+        let names = serde_json::to_string(&self.untyped).ok();
+        names.filter(|_| !self.untyped.is_empty())
+    }
+
     pub(crate) fn declaration(&self) -> String {
         let mut table = self.table.clone();
         for column in &self.table.columns {
@@ -75,10 +81,8 @@ pub struct LiveCatalog {
     /// The connection settings of the cluster.
     pub cluster: ClusterConfig,
     rights: Option<Arc<Rights>>,
-    client: Arc<OnceCell<Arc<Client>>>,
+    client: OnceCell<Arc<Client>>,
     delegate: Option<Delegate>,
-    /// Each topic that it has declared, with each field that had only NULLs.
-    untyped: Mutex<BTreeSet<(String, String)>>,
 }
 
 impl LiveCatalog {
@@ -90,9 +94,8 @@ impl LiveCatalog {
         Arc::new(Self {
             cluster,
             rights,
-            client: Arc::default(),
+            client: OnceCell::new(),
             delegate: None,
-            untyped: Mutex::default(),
         })
     }
 
@@ -102,21 +105,8 @@ impl LiveCatalog {
         Arc::new(Self {
             cluster,
             rights: None,
-            client: Arc::default(),
+            client: OnceCell::new(),
             delegate: Some(delegate),
-            untyped: Mutex::default(),
-        })
-    }
-
-    /// Returns a catalog on the same connection, which has declared no table yet.
-    #[doc(hidden)]
-    pub fn for_statement(&self) -> Arc<Self> {
-        Arc::new(Self {
-            cluster: self.cluster.clone(),
-            rights: self.rights.clone(),
-            client: Arc::clone(&self.client),
-            delegate: None,
-            untyped: Mutex::default(),
         })
     }
 
@@ -143,10 +133,6 @@ impl LiveCatalog {
     pub async fn client(&self) -> Result<&Arc<Client>> {
         let connect = async || Ok(self.cluster.connect().await?.client);
         self.client.get_or_try_init(connect).await
-    }
-
-    pub(crate) fn untyped(&self) -> Vec<(String, String)> {
-        Vec::from_iter(lock(&self.untyped).clone())
     }
 
     /// Looks up a table.
@@ -207,19 +193,19 @@ impl LiveCatalog {
         }
     }
 
-    /// Returns the declaration of a table or a view for a new job, and shows a table to `inspect`.
+    /// Returns the declaration of a table or a view for a new job, and first passes a table to `inspect`.
     pub(super) fn declaration(
         &self,
         schema: Option<&str>,
         name: &str,
         access: Access,
-        inspect: impl FnOnce(&Current),
+        inspect: impl FnOnce(&mut Current),
     ) -> Result<Option<String>, String> {
         let found = self.find(schema, name, access, Sampling::First);
         let found = found.map_err(|cause| format!("table `{name}`: {cause}"))?;
         Ok(found.map(|found| match found {
-            Found::Table(table) => {
-                inspect(&table);
+            Found::Table(mut table) => {
+                inspect(&mut table);
                 table.declaration()
             }
             Found::View(text) => text,
@@ -312,8 +298,9 @@ impl Catalog for LiveCatalog {
         access: Access,
     ) -> Result<Option<String>, String> {
         self.declaration(schema, name, access, |table| {
-            let fields = table.untyped.iter();
-            lock(&self.untyped).extend(fields.map(|it| (name.to_owned(), it.clone())));
+            if let Some(fields) = table.untyped_fields() {
+                table.table.options.set(flow_sql::UNTYPED_FIELDS, fields);
+            }
         })
     }
 

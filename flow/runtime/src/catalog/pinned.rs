@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use flow_connect::tables::location_of;
 use flow_model::{Options, SOURCE_TYPE, SourceType};
-use flow_sql::{Access, Catalog, TYPED_SCHEMA};
+use flow_sql::{Access, Catalog, TYPED_SCHEMA, UNTYPED_FIELDS};
 
 use super::{Current, LiveCatalog, iceberg_declaration, lock};
 use crate::state::manifest::Definitions;
@@ -15,7 +15,7 @@ const REGISTRY: &str = "registry";
 pub(super) const RULES: &str = "rules";
 pub(super) const EXACT: &str = "exact";
 const PADDING: &str = "padding";
-/// Before a topic and its question, the entry with a JSON array of the fields that are text for lack of values.
+/// Before a topic and its question, the entry with [`UNTYPED_FIELDS`]. Release 0.5.0 would refuse it as an option.
 const UNTYPED: &str = "untyped ";
 
 /// Returns the key under which a job stores the definition of a table.
@@ -97,18 +97,6 @@ impl PinnedCatalog {
         lock(&self.used).clone()
     }
 
-    /// Returns each topic with each field that had only NULLs when the job got these definitions.
-    pub(crate) fn untyped(definitions: &Definitions) -> Vec<(String, String)> {
-        let mut found = Vec::new();
-        for (key, names) in definitions {
-            if let Some((topic, _)) = key.strip_prefix(UNTYPED).and_then(|it| it.split_once(' ')) {
-                let names: Vec<String> = serde_json::from_str(names).unwrap_or_default();
-                found.extend(names.into_iter().map(|it| (topic.to_owned(), it)));
-            }
-        }
-        found
-    }
-
     pub(crate) fn lacks_cluster(&self) -> bool {
         *lock(&self.lacks_cluster)
     }
@@ -184,10 +172,8 @@ impl Catalog for PinnedCatalog {
         let key = format!("{UNTYPED}{name} {question}");
         let stored = self.stored.get(&key).cloned();
         lock(&self.used).extend(stored.map(|names| (key.clone(), names)));
-        let note = |table: &Current| {
-            let names = serde_json::to_string(&table.untyped).ok();
-            let names = names.filter(|_| !table.untyped.is_empty());
-            lock(&self.used).extend(names.map(|it| (key, it)));
+        let note = |table: &mut Current| {
+            lock(&self.used).extend(table.untyped_fields().map(|it| (key.clone(), it)));
         };
         let ask = |live: &LiveCatalog| live.declaration(schema, name, access, note);
         let mut answer = self.answer(question, ask)?;
@@ -198,6 +184,12 @@ impl Catalog for PinnedCatalog {
             if !text.contains(SOURCE_TYPE) {
                 text.insert_str(text.len() - 1, options);
             }
+        }
+        if let (Some(text), Some(names)) = (&mut answer, lock(&self.used).get(&key))
+            && text.ends_with(')')
+        {
+            let option = format!(", '{UNTYPED_FIELDS}' = '{}'", names.replace('\'', "''"));
+            text.insert_str(text.len() - 1, &option);
         }
         Ok(answer)
     }

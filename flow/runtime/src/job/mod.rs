@@ -80,9 +80,7 @@ pub struct Job {
     /// Is set when a decimal has lost digits, before the rows that this concerns leave the job.
     #[doc(hidden)]
     pub has_lost_digits: Option<Arc<std::sync::atomic::AtomicBool>>,
-    /// For the job of a query, which stores no definitions: each topic with each of its untyped fields.
-    pub(crate) untyped_of_query: Vec<(String, String)>,
-    /// Is set when the job takes a number in such a field for text, before any operator gets it.
+    /// Is set when the job takes a number in an untyped field for text, before any operator gets it.
     #[doc(hidden)]
     pub has_numbers_as_text: Arc<std::sync::atomic::AtomicBool>,
 }

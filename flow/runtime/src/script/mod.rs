@@ -247,7 +247,6 @@ impl Script {
             connector: None,
             results: None,
             has_lost_digits: None,
-            untyped_of_query: Vec::new(),
             has_numbers_as_text: Arc::default(),
             change: ChangeFlags::default(),
             starts_over: false,

@@ -322,7 +322,9 @@ impl Planner<'_> {
         self.note_operation(scope, term, &args);
         let name = match &term.kind {
             TermKind::Literal(literal) => return Ok((**literal).clone()),
-            TermKind::Cast(to, or_null) => return self.cast(args.remove(0), to, *or_null),
+            TermKind::Cast(to, or_null) => {
+                return self.kept_cast(term, self.cast(args.remove(0), to, *or_null)?);
+            }
             _ => term.function(),
         };
         // `ILIKE` is parsed as calls of `LOWER` without a place of their own. It sees the blanks of a
@@ -382,11 +384,13 @@ impl Planner<'_> {
             TermKind::Star => Err("* is not allowed here".to_owned()),
             TermKind::Cast(to, _) if self.plan.settings.has_legacy_casts => {
                 flow_expr::legacy_cast(self.resolve(scope, &args[0])?, &to.data_type)
+                    .and_then(|it| self.kept_cast(term, it))
             }
             TermKind::Cast(to, or_null) => {
                 let value = self.resolve(scope, &args[0])?;
                 self.note_operation(scope, term, std::slice::from_ref(&value));
                 self.cast(value, to, *or_null)
+                    .and_then(|it| self.kept_cast(term, it))
             }
             TermKind::Query(query) | TermKind::Exists(query)
                 if let Some(value) = scope.subqueries.get(&query.position) =>

@@ -8,7 +8,7 @@ use super::inherited_order::Sorted;
 use super::result_table::Star;
 use super::views::View;
 use crate::ast::{ColumnDefinition, Declared, Like, Name, Object, TableDefinition};
-use crate::{Access, At, DERIVED_KEY, Outcome, Result, fail};
+use crate::{Access, At, DERIVED_KEY, Outcome, Result, UNTYPED_FIELDS, fail};
 
 /// What a name in the script's catalog stands for.
 #[derive(Clone)]
@@ -210,10 +210,12 @@ impl Planner<'_> {
             .watermark
             .take()
             .or(base.watermark.filter(|_| includes("WATERMARKS")));
+        // The guessed types of a topic's columns remain guesses.
+        let has_topic = own.options.get("topic").is_some();
         own.options = base
             .options
             .iter()
-            .filter(|_| includes("OPTIONS"))
+            .filter(|it| includes("OPTIONS") || has_topic && it.0 == UNTYPED_FIELDS)
             .chain(own.options.iter())
             .collect();
         for (own, base, feature) in [
@@ -239,7 +241,8 @@ impl Planner<'_> {
         let own = definition
             .options
             .iter()
-            .filter(|it| !it.0.starts_with(flow_model::SOURCE_TYPE));
+            .filter(|it| !it.0.starts_with(flow_model::SOURCE_TYPE))
+            .filter(|it| !write || it.0 != UNTYPED_FIELDS);
         let mut options: Options = own.chain(hints.iter()).collect();
         self.add_default_name(&mut options, &self.namespaces.path(name));
         if write {

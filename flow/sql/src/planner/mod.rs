@@ -49,6 +49,7 @@ mod subquery;
 mod ttl;
 mod type_of;
 mod unknown;
+mod untyped;
 mod views;
 mod windows;
 

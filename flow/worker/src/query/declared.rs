@@ -8,8 +8,9 @@ use flow_plan::{Plan, Table};
 use flow_runtime::catalog::{Rights, is_internal};
 use flow_state::cluster::ClusterConfig;
 
-const KAFKA_OPTIONS: [&str; 8] = [
+const KAFKA_OPTIONS: [&str; 9] = [
     flow_sql::ROW_PER_RECORD,
+    flow_sql::UNTYPED_FIELDS,
     "connector",
     "topic",
     "format",

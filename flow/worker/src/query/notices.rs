@@ -360,7 +360,7 @@ impl Chain {
                 format!(
                     "table `{table}` may differ from its query, because {job} takes numbers for text, where 9 comes after 100, in a \
                     field that had only NULLs when that job was created and that its log names; reset the job or create its table \
-                    again, or cast the field in its query to BIGINT, DOUBLE PRECISION or TEXT"
+                    again, or cast the field in its query to BIGINT, DOUBLE PRECISION or VARCHAR"
                 )
             }));
             notices.extend(suspected_losses.iter().map(|it| {

@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock, mpsc};
 
 use flow_connect::tables::BuiltIn;
 use flow_model::Zone;
-use flow_runtime::catalog::LiveCatalog;
 use flow_sql::Session;
 use tokio::sync::oneshot;
 
@@ -24,15 +23,6 @@ impl SessionThread {
         client: &Changes,
         work: impl FnOnce(&mut Session<'static>) -> T + Send + 'static,
     ) -> flow_query::Result<T> {
-        Ok(self.plan(client, work).await?.0)
-    }
-
-    /// Also returns the catalog, which has declared only the tables that `work` has asked for.
-    pub(super) async fn plan<T: Send + 'static>(
-        &self,
-        client: &Changes,
-        work: impl FnOnce(&mut Session<'static>) -> T + Send + 'static,
-    ) -> flow_query::Result<(T, Arc<LiveCatalog>)> {
         let queue = self.0.get_or_init(|| {
             let (sender, queue) = mpsc::channel::<Work>();
             let zone = Zone::parse(&client.zone).unwrap_or(Zone::UTC);
@@ -46,12 +36,11 @@ impl SessionThread {
             client.environment.runtime.spawn_blocking(serve);
             sender
         });
-        let (catalog, (sender, result)) = (client.catalog.for_statement(), oneshot::channel());
+        let (catalog, (sender, result)) = (Arc::clone(&client.catalog), oneshot::channel());
         let _ = queue.send(Box::new(move |session| {
-            let mut session = session.with_catalog(Arc::<LiveCatalog>::clone(&catalog));
-            let plan = || drop(sender.send((work(&mut session), catalog)));
+            let mut session = session.with_catalog(catalog);
             // A statement that fails leaves the session as it was.
-            let _ = catch_unwind(AssertUnwindSafe(plan));
+            let _ = catch_unwind(AssertUnwindSafe(|| drop(sender.send(work(&mut session)))));
             session
         }));
         result

@@ -14,7 +14,7 @@ use futures::{StreamExt, stream};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 const NUMBERS_AS_TEXT: &str = "the query takes numbers for text, where 9 comes after 100, in a field that had only NULLs \
-    when it began; repeat it, or cast the field to BIGINT, DOUBLE PRECISION or TEXT";
+    when it began; repeat it, or cast the field to BIGINT, DOUBLE PRECISION or VARCHAR";
 
 /// A running query, with the channel on which its rows arrive.
 pub(super) struct StreamingQuery {

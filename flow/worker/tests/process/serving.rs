@@ -229,17 +229,33 @@ fn numbers_outside_the_sample_or_not_finite_keep_their_order() {
     let joined = format!("{declared}; CREATE TABLE j AS SELECT max(a) AS a FROM t, d");
     flow("run job.sql --name j", &joined).fails_with(refusal);
     flow("sql -f job.sql", &format!("{declared}; {streamed}, d")).fails_with(refusal);
-    // A declared type is no guess, whatever an earlier query has found in that topic.
-    let as_text = format!(
-        "SELECT count(a) FROM t /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */;
-        CREATE TABLE own (a STRING) WITH ('connector' = 'kafka', 'topic' = 't', 'format' = 'json',
-            'properties.bootstrap.servers' = '{}', 'scan.startup.mode' = 'earliest-offset');
-        SELECT coalesce(max(a), 'none') AS a FROM own /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */",
-        broker.address
-    );
-    let found = flow("sql -f job.sql -o csv", &as_text).succeeds();
-    assert!(found.ends_with("none\n"), "{found}");
-    let casts = "max(CAST(a AS BIGINT)) AS a, max(CAST(s AS TEXT)) AS s";
+    let bounded = "/*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */";
+    for declaration in [
+        format!("{declared}; CREATE TEMPORARY VIEW s AS SELECT a FROM t {bounded}, d"),
+        "CREATE TEMPORARY VIEW s AS SELECT a FROM t".to_owned(),
+        "CREATE TABLE s WITH ('scan.bounded.mode' = 'latest-offset') LIKE t".to_owned(),
+    ] {
+        let script = format!("{declaration}; SELECT max(a) FROM s");
+        flow("sql -f job.sql", &script).fails_with(refusal);
+    }
+    // Neither a cast nor a declared type is a guess.
+    let own = "CREATE TABLE own (a STRING, x DOUBLE) WITH ('connector' = 'kafka', 'topic' = 't',
+        'format' = 'json', 'scan.bounded.mode' = 'latest-offset')";
+    for (field, tables) in [
+        ("CAST(a AS VARCHAR)", format!("t {bounded}")),
+        ("(b).c::text", format!("t {bounded}")),
+        ("CAST(a AS VARCHAR)", format!("t {bounded}, d")),
+        (
+            "own.a",
+            format!("own, (SELECT count(a) FROM t {bounded}) n"),
+        ),
+    ] {
+        let query = format!("SELECT coalesce(max({field}), 'none') AS a FROM {tables}");
+        let script = format!("{declared}; {own}; {query}");
+        let found = flow("sql -f job.sql -o csv", &script).succeeds();
+        assert!(found.ends_with("none\n"), "{query}: {found}");
+    }
+    let casts = "max(CAST(a AS BIGINT)) AS a, max(CAST(s AS VARCHAR)) AS s";
     view(casts).succeeds();
     let unordered = "CREATE TABLE u AS SELECT string_agg(s, ',' ORDER BY x) AS s
         FROM t /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */";
@@ -247,7 +263,7 @@ fn numbers_outside_the_sample_or_not_finite_keep_their_order() {
     send(3000..6000);
     view(casts).succeeds();
     // The job keeps the type through an edit.
-    view("max(a) AS a, max(CAST(s AS TEXT)) AS s").fails_with(refusal);
+    view("max(a) AS a, max(CAST(s AS VARCHAR)) AS s").fails_with(refusal);
     let all = flow("sql -f job.sql -o csv", "SELECT _offset, a FROM t").succeeds();
     assert_eq!(all.lines().nth(3002), Some("3001,100"));
 

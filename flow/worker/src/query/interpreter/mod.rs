@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use flow_model::{Value, Zone};
 use flow_plan::{Plan, Position};
 use flow_query::{Batches, Engine, Error, LateNotices, RecordBatch};
-use flow_runtime::catalog::{LiveCatalog, Rights};
+use flow_runtime::catalog::Rights;
 use flow_sql::{Command, Outcome, Session};
 use flow_state::names::jobs_topic;
 use futures::{StreamExt, stream};
@@ -150,23 +150,20 @@ impl Interpreter {
     ) -> Result<Reply, Failure> {
         let sql = streaming::in_place(script[index].0, &script[index].1);
         let (text, all, origin) = (sql.clone(), Arc::clone(script), self.client.origin);
-        let step = self.session.plan(&self.client, move |it| {
+        let step = self.session.with(&self.client, move |it| {
             plan(it, &text, &all[index + 1..], origin)
         });
         let reply = match step.await? {
-            (Ok(step), catalog) => {
-                self.perform(step, &catalog, &sql, &script[index + 1..], entrance)
+            Ok(step) => {
+                self.perform(step, &sql, &script[index + 1..], entrance)
                     .await
             }
-            (Err(failure), _) => Err(failure),
+            Err(failure) => Err(failure),
         };
         if let Err(failure) = &reply
-            && let Some((plan, catalog)) = self.query_with_declared_views(&sql, failure).await
+            && let Some(plan) = self.query_with_declared_views(&sql, failure).await
         {
-            return self
-                .stream(*plan, &catalog, entrance)
-                .await
-                .map(Reply::Result);
+            return self.stream(*plan, entrance).await.map(Reply::Result);
         }
         reply
     }
@@ -174,7 +171,6 @@ impl Interpreter {
     async fn perform(
         &self,
         step: Step,
-        catalog: &LiveCatalog,
         sql: &str,
         later: &[(Position, String)],
         entrance: &mut impl Entrance,
@@ -198,7 +194,7 @@ impl Interpreter {
             Outcome::Tables(declared) => Output::of(self.tables(&declared, entrance).await?),
             Outcome::Undeclared => self.query(sql, Zone::UTC, entrance).await?,
             Outcome::UndeclaredInZone(zone) => self.query(sql, zone, entrance).await?,
-            Outcome::Query(plan) => self.stream(*plan, catalog, entrance).await?,
+            Outcome::Query(plan) => self.stream(*plan, entrance).await?,
         }))
     }
 
@@ -291,7 +287,6 @@ impl Interpreter {
     async fn stream(
         &self,
         mut plan: Plan,
-        catalog: &LiveCatalog,
         entrance: &mut impl Entrance,
     ) -> Result<Output, Failure> {
         let (client, rights) = (&self.client, self.rights.as_deref());
@@ -315,7 +310,7 @@ impl Interpreter {
         let mut job = script
             .with_warnings(script.job(plan, Some("query"))?)
             .in_cluster(&client.catalog.cluster);
-        job.guard_guesses_of(catalog)?;
+        job.check_guesses()?;
         job.memory.take_if(|_| is_remote);
         let slot = client.cached.turns.of_stream()?;
         Ok(Output::Stream(Box::new(StreamingQuery::start(

@@ -1,11 +1,9 @@
 //! The views of a script. In Flink, and in the shell and the console of release 0.5.0, they last for
 //! a session. So where storing one would make such a script fail, it counts as declared.
 
-use std::sync::Arc;
-
 use flow_plan::{Plan, Position};
 use flow_query::Error;
-use flow_runtime::catalog::{LiveCatalog, lock};
+use flow_runtime::catalog::lock;
 use flow_sql::{Command, DroppedTable, NewView, Outcome, Session, TableKind};
 
 use super::{Entrance, Failure, Interpreter, Origin, Reply};
@@ -32,7 +30,7 @@ impl Interpreter {
                 let needs_them = !stored.can_plan(sql) && declared.can_plan(sql);
                 needs_them.then(|| declared.command(sql, &[]).ok()?)?
             });
-            command = declared.await.map_or(command, |it| it.0);
+            command = declared.await.unwrap_or(command);
         }
         self.apply(command, entrance).await
     }
@@ -126,7 +124,7 @@ impl Interpreter {
         &self,
         sql: &str,
         failure: &Failure,
-    ) -> Option<(Box<Plan>, Arc<LiveCatalog>)> {
+    ) -> Option<Box<Plan>> {
         if matches!(failure, Failure::Running(error) if !error.is_of_text()) {
             return None;
         }
@@ -145,10 +143,10 @@ impl Interpreter {
         &self,
         sql: &str,
         plan: fn(&Session<'_>, &mut Session<'_>, &str) -> Option<T>,
-    ) -> Option<(T, Arc<LiveCatalog>)> {
+    ) -> Option<T> {
         let (views, sql) = (lock(&self.stored_views).clone(), sql.to_owned());
         views.iter().find(|it| flow_sql::has_name(&sql, &it.0))?;
-        let planned = self.session.plan(&self.client, move |stored| {
+        let planned = self.session.with(&self.client, move |stored| {
             let mut declared = stored.clone();
             for (_, statement) in views {
                 // A view that cannot be declared stays the stored one.
@@ -156,7 +154,6 @@ impl Interpreter {
             }
             plan(stored, &mut declared, &sql)
         });
-        let (result, catalog) = planned.await.ok()?;
-        Some((result?, catalog))
+        planned.await.ok()?
     }
 }

@@ -216,7 +216,7 @@ fn a_view_that_takes_numbers_for_text_tells_its_readers_until_it_casts_them() {
     cluster.becomes("SELECT count(*), max(a) FROM plain", "4|100\n");
     cluster.becomes("SELECT a FROM above", "100\n");
 
-    let query = "SELECT (SELECT CAST(a AS TEXT) FROM t WHERE id = 3) AS a";
+    let query = "SELECT (SELECT CAST(a AS VARCHAR) FROM t WHERE id = 3) AS a";
     let statement = format!("CREATE OR REPLACE MATERIALIZED VIEW picked AS {query}");
     cluster.psql(&statement).succeeds();
     cluster.becomes("SELECT a FROM picked", "100\n");
