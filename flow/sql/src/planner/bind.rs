@@ -312,6 +312,18 @@ impl Planner<'_> {
         Ok(operand.expr)
     }
 
+    /// Returns the result of a cast. One from text to text changes nothing and is left out, unless it
+    /// may say that an [untyped field](crate::UNTYPED_FIELDS) is meant as text.
+    fn kept_cast(&self, result: Expr) -> Result<Expr, String> {
+        /// The length of Flink's `STRING`.
+        const UNLIMITED: usize = i32::MAX as usize;
+        let is_kept = matches!(&result.kind, ExprKind::Call(it, _) if it.name() == "CAST");
+        match self.cluster.reads_untyped && result.data_type == DataType::String && !is_kept {
+            true => flow_expr::cast(result, &DataType::String, Some((UNLIMITED, false)), false),
+            false => Ok(result),
+        }
+    }
+
     /// Binds a literal, a cast or a call with the engine's own code.
     pub(super) fn apply_own(
         &mut self,
@@ -323,7 +335,7 @@ impl Planner<'_> {
         let name = match &term.kind {
             TermKind::Literal(literal) => return Ok((**literal).clone()),
             TermKind::Cast(to, or_null) => {
-                return self.kept_cast(term, self.cast(args.remove(0), to, *or_null)?);
+                return self.kept_cast(self.cast(args.remove(0), to, *or_null)?);
             }
             _ => term.function(),
         };
@@ -384,13 +396,13 @@ impl Planner<'_> {
             TermKind::Star => Err("* is not allowed here".to_owned()),
             TermKind::Cast(to, _) if self.plan.settings.has_legacy_casts => {
                 flow_expr::legacy_cast(self.resolve(scope, &args[0])?, &to.data_type)
-                    .and_then(|it| self.kept_cast(term, it))
+                    .and_then(|it| self.kept_cast(it))
             }
             TermKind::Cast(to, or_null) => {
                 let value = self.resolve(scope, &args[0])?;
                 self.note_operation(scope, term, std::slice::from_ref(&value));
                 self.cast(value, to, *or_null)
-                    .and_then(|it| self.kept_cast(term, it))
+                    .and_then(|it| self.kept_cast(it))
             }
             TermKind::Query(query) | TermKind::Exists(query)
                 if let Some(value) = scope.subqueries.get(&query.position) =>

@@ -211,7 +211,7 @@ impl Planner<'_> {
             .take()
             .or(base.watermark.filter(|_| includes("WATERMARKS")));
         // The guessed types of a topic's columns remain guesses.
-        let has_topic = own.options.get("topic").is_some();
+        let has_topic = own.options.iter().any(|it| it.0.starts_with("topic"));
         own.options = base
             .options
             .iter()

@@ -55,6 +55,8 @@ pub(crate) struct Cluster {
     pub(super) may_be_random: bool,
     /// Whether the statement reads any table of the cluster.
     pub(super) is_read: bool,
+    /// Whether any statement so far has read a table with [untyped fields](crate::UNTYPED_FIELDS).
+    pub(super) reads_untyped: bool,
     /// The statements of the views that the catalog has given.
     pub(super) views: std::collections::BTreeMap<super::namespace::Path, String>,
     /// How many of them are being planned.

@@ -49,7 +49,6 @@ mod subquery;
 mod ttl;
 mod type_of;
 mod unknown;
-mod untyped;
 mod views;
 mod windows;
 

@@ -60,6 +60,7 @@ impl Planner<'_> {
                 "with 'table.exec.source.cdc-events-duplicate', a table of changes needs a PRIMARY KEY",
             );
         }
+        self.cluster.reads_untyped |= table.options.get(crate::UNTYPED_FIELDS).is_some();
         let declared = table
             .columns
             .iter()

@@ -241,9 +241,12 @@ fn numbers_outside_the_sample_or_not_finite_keep_their_order() {
     // Neither a cast nor a declared type is a guess.
     let own = "CREATE TABLE own (a STRING, x DOUBLE) WITH ('connector' = 'kafka', 'topic' = 't',
         'format' = 'json', 'scan.bounded.mode' = 'latest-offset')";
+    let copy = "CREATE TABLE copy (y AS CAST(a AS VARCHAR)) LIKE t";
     for (field, tables) in [
         ("CAST(a AS VARCHAR)", format!("t {bounded}")),
         ("(b).c::text", format!("t {bounded}")),
+        ("z::varchar", format!("(SELECT a AS z FROM t {bounded}) s")),
+        ("y", format!("copy {bounded}")),
         ("CAST(a AS VARCHAR)", format!("t {bounded}, d")),
         (
             "own.a",
@@ -251,7 +254,7 @@ fn numbers_outside_the_sample_or_not_finite_keep_their_order() {
         ),
     ] {
         let query = format!("SELECT coalesce(max({field}), 'none') AS a FROM {tables}");
-        let script = format!("{declared}; {own}; {query}");
+        let script = format!("{declared}; {own}; {copy}; {query}");
         let found = flow("sql -f job.sql -o csv", &script).succeeds();
         assert!(found.ends_with("none\n"), "{query}: {found}");
     }
