@@ -77,6 +77,7 @@ pub(crate) fn assert_appended(broker: &Broker, record_bytes: usize) {
 
 #[test]
 fn bulk_records_on_16_partitions_are_written_once() {
+    crate::platforms::use_linux_calls();
     for setting in IO_URING {
         let percent = written_percent(&[setting], 200_000, 100);
         assert!(percent <= 130, "{setting}: {percent} %");
@@ -138,6 +139,7 @@ fn without_bulk_writes_records_are_written_twice() {
 
 #[test]
 fn a_clean_shutdown_frees_preallocated_space() {
+    crate::platforms::use_linux_calls();
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let mut broker = Broker::start_with(dir.path(), &[&format!("num.partitions={PARTITIONS}")]);
     let mut client = broker.connect();

@@ -148,6 +148,7 @@ fn new_consumers_and_those_that_have_fallen_behind_read_from_memory() {
 #[test]
 fn a_consumer_at_the_log_end_gets_written_records_by_sendfile() {
     const END: i64 = 21;
+    crate::platforms::use_linux_calls();
     let (_dir, broker, mut client) = start_with_first_records();
     fetch(&mut client, &mut [0; PARTITIONS as usize], 1);
     (1..END).for_each(|offset| append(&mut client, offset));

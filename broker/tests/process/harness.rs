@@ -101,6 +101,7 @@ impl Broker {
         let binary = thalweg::binary(env!("CARGO_BIN_EXE_thalweg"));
         let settings = default.iter().chain(overrides);
         let mut command = thalweg::start(&binary, data, loopback(port), settings);
+        command.env("THALWEG_PLATFORM", crate::platforms::chosen());
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }

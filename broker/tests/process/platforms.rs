@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::sync::OnceLock;
 
 use thalweg_testkit::{Node, Output};
 use thalweg_wire::messages::MetadataRequest;
@@ -10,6 +11,20 @@ use crate::harness::{Broker, Client, SOCKET_TIMEOUT, batch, next_port};
 
 /// The values of `THALWEG_PLATFORM`.
 pub(crate) const PLATFORMS: [&str; 2] = ["linux", "portable"];
+
+/// Nextest runs each test in a process of its own. A cluster starts its nodes from other threads.
+static NEEDS_LINUX: OnceLock<()> = OnceLock::new();
+
+/// Gives this test's brokers the implementation for Linux, because it observes or breaks its calls.
+pub(crate) fn use_linux_calls() {
+    NEEDS_LINUX.get_or_init(|| ());
+}
+
+/// Returns the implementation that this test's brokers use.
+pub(crate) fn chosen() -> &'static str {
+    let is_portable = std::env::var_os("THALWEG_PLATFORM").is_some_and(|it| it == "portable");
+    PLATFORMS[usize::from(is_portable && NEEDS_LINUX.get().is_none())]
+}
 
 #[test]
 fn each_implementation_continues_in_the_directory_of_the_other() {

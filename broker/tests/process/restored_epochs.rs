@@ -63,6 +63,7 @@ fn assert_consumer_continues(medium: Medium) {
 
     let before = epoch(nodes.node(1));
     stop(&mut nodes, 1);
+    await_clock(before);
     restore(backup);
     nodes.start_one(1);
     assert!(epoch(nodes.node(1)) > before);

@@ -417,7 +417,9 @@ fn can_detect_remounts(data: &Path) -> bool {
     let release = run("uname", &["-r"]);
     let numbers = release.split(|of: char| !of.is_ascii_digit()).take(2);
     let version: Vec<u32> = numbers.map(|number| number.parse().unwrap()).collect();
-    version >= vec![6, 8] && ["ext2/ext3", "xfs", "f2fs", "tmpfs"].contains(&kind.trim())
+    crate::platforms::chosen() == "linux"
+        && version >= vec![6, 8]
+        && ["ext2/ext3", "xfs", "f2fs", "tmpfs"].contains(&kind.trim())
 }
 
 fn assert_waits_for_first_node(nodes: &TestCluster) {

@@ -16,6 +16,7 @@ use crate::trio::{COMBINED, TestCluster, create};
 #[test]
 fn cold_reads_make_no_blocking_call_on_the_shard_thread() {
     const END: i64 = 20;
+    crate::platforms::use_linux_calls();
     // The system's temporary folder may be in memory.
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let (data, trace) = (dir.path().join("data"), dir.path().join("trace"));
@@ -79,6 +80,7 @@ fn cold_reads_make_no_blocking_call_on_the_shard_thread() {
 
 #[test]
 fn a_long_step_keeps_the_leadership_and_a_stuck_thread_loses_it() {
+    crate::platforms::use_linux_calls();
     let cluster = TestCluster::start_roles(&[COMBINED; 3]);
     create(&mut cluster.node(0).connect());
     let index = cluster.await_leader();

@@ -390,6 +390,7 @@ fn await_idle_journal(node: &Broker) {
 
 #[test]
 fn node_blocked_on_its_disk_disconnects_its_clients() {
+    crate::platforms::use_linux_calls();
     let mut nodes = Nodes::start();
     create_on(&nodes.cluster, "t", &[1, 2, 3]);
     // A leader that is still taking over would refuse the record below, and never touch its disk.
@@ -424,6 +425,7 @@ fn node_blocked_on_its_disk_disconnects_its_clients() {
 
 #[test]
 fn the_scrub_finds_damage_beneath_the_page_cache() {
+    crate::platforms::use_linux_calls();
     let mut nodes = Nodes::start();
     create_on(&nodes.cluster, "t", &[1, 2, 3]);
     let value = "a record that rots on one disk";

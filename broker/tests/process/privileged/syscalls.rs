@@ -92,6 +92,7 @@ fn assert_exits_with_error(mut broker: Broker, acked: &Records, message: &str) {
 
 #[test]
 fn failed_journal_write_is_not_acknowledged_and_stops_the_node() {
+    crate::platforms::use_linux_calls();
     let (_dir, broker) = start(&[]);
     let mut client = broker.connect();
     let mut acked = Records::new();
@@ -159,6 +160,7 @@ fn a_cached_burst_beyond_the_cache_file_survives_kill_nine_without_any_sync() {
 
 #[test]
 fn slow_writes_delay_only_producers() {
+    crate::platforms::use_linux_calls();
     let (_dir, broker) = start(&[]);
     let mut client = broker.connect();
     let mut acked = Records::new();
