@@ -30,8 +30,8 @@ target=${CARGO_TARGET_DIR:-target}
 # The tests run their Python clients with this interpreter, which `setup.sh flow-test` installs.
 export FLOW_PYTHON=${XDG_CACHE_HOME:-$HOME/.cache}/thalweg/flow-python/bin/python
 
-# thalweg-released gives the libraries the features of the whole workspace, so that they are compiled once for both programs.
-packages=(--package 'flow-*' --package thalweg-released)
+# thalweg-shared-features gives the libraries the features of the whole workspace, so that they are compiled once for both programs.
+packages=(--package 'flow-*' --package thalweg-shared-features)
 for argument in "$@"; do
     case "$argument" in
         --) break ;;
@@ -68,10 +68,10 @@ case "${1:-}" in
         "$root/scripts/setup.sh" flow-test >&2
         venv=$target/flow-lint
         [ -x "$venv/bin/pytest" ] || { python3 -m venv "$venv" && "$venv/bin/pip" install --quiet 'ruff==0.14.*' 'mypy==1.*' 'pytest==8.*'; }
-        "$venv/bin/ruff" check --quiet --no-cache "$root/flow" "$root/crates/released" "$root/deploy" "$root/python"
+        "$venv/bin/ruff" check --quiet --no-cache "$root/flow" "$root/deploy" "$root/python"
         "$venv/bin/mypy" --strict --ignore-missing-imports --cache-dir "$venv/cache" "$root/python"
         "$venv/bin/mypy" --strict --ignore-missing-imports --cache-dir "$venv/cache" "$root/flow/worker/tests/process/iceberg/peers/lake.py"
-        exec "$venv/bin/mypy" --strict --cache-dir "$venv/cache" "$root/crates/released/list_items.py" "$root/flow/udf/src/driver.py" "$root/flow/udf/src/flink/pyflink_driver.py" "$root"/flow/worker/src/commands/templates/*.py
+        exec "$venv/bin/mypy" --strict --cache-dir "$venv/cache" "$root/flow/udf/src/driver.py" "$root/flow/udf/src/flink/pyflink_driver.py" "$root"/flow/worker/src/commands/templates/*.py
         ;;
     bench)
         scenarios=() flags=()

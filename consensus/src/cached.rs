@@ -15,7 +15,6 @@ pub(crate) const CACHE_REPORT: MessageType = MessageType::MsgReadIndexResp;
 
 impl Message {
     /// If it is a follower's report: the entry up to which the sender's log is durable or cached.
-    #[doc(hidden)]
     #[must_use]
     pub fn cached_index(&self) -> Option<LogIndex> {
         (self.0.msg_type == CACHE_REPORT).then_some(LogIndex(self.0.index))
@@ -24,7 +23,6 @@ impl Message {
 
 impl Group {
     /// The last durable entry.
-    #[doc(hidden)]
     #[must_use]
     pub fn durable_index(&self) -> LogIndex {
         LogIndex(self.node.raft.raft_log.persisted)
@@ -34,7 +32,6 @@ impl Group {
     ///
     /// There are none unless this replica votes, and has a durable entry of the current term. All
     /// later entries then have that term and replace nothing, so [`Self::restore`] can add them.
-    #[doc(hidden)]
     pub fn cacheable_after(&self, index: LogIndex) -> impl Iterator<Item = Entry> {
         let is_ready = self.durable_term() == self.term()
             && self.pending_snapshot.is_none()
@@ -45,7 +42,6 @@ impl Group {
 
     /// After a restart, adds a cached entry that directly follows the last one in the same term,
     /// as if the leader's message had been late. Returns false for any other entry.
-    #[doc(hidden)]
     pub fn restore(&mut self, entry: &Entry) -> bool {
         let (term, last) = self.last_entry();
         let follows = entry.term == term && entry.index == last.next();
@@ -57,7 +53,6 @@ impl Group {
 
     /// As [`Self::restore`], for the entries with records up to `last`, which are in the log but not
     /// durable. Returns the number to confirm once they are. The group must have no other work.
-    #[doc(hidden)]
     pub fn restore_stored(&mut self, last: LogIndex) -> Option<ReadyNumber> {
         let (term, known) = self.last_entry();
         let entries = (known.0 + 1..=last.0).map(|index| eraftpb::Entry {
@@ -74,7 +69,6 @@ impl Group {
 
     /// Frees the memory of the entries up to `index`, which can be read from the log. A leader keeps
     /// a few for a follower that is only slightly behind.
-    #[doc(hidden)]
     pub fn forget_entries(&mut self, index: LogIndex) {
         let raft = &self.node.raft;
         let followers = raft.prs().iter().filter(|(id, progress)| {
@@ -90,7 +84,6 @@ impl Group {
     }
 
     /// The report to `leader` that this replica's log is durable or cached up to `index`.
-    #[doc(hidden)]
     #[must_use]
     pub fn cache_report(&self, leader: ReplicaId, index: LogIndex) -> Message {
         Message(eraftpb::Message {
@@ -105,7 +98,6 @@ impl Group {
 
     /// Sends a follower further entries, as its acknowledgement of those up to `index` would. The
     /// size of its cache limits how far that gets ahead of its disk.
-    #[doc(hidden)]
     pub fn on_cache_report(&mut self, follower: ReplicaId, index: LogIndex) {
         let raft = &mut self.node.raft;
         let last = raft.raft_log.last_index();
@@ -126,7 +118,6 @@ impl Group {
     }
 
     /// The voters, unless a change of the members is in the log and not finished.
-    #[doc(hidden)]
     #[must_use]
     pub fn stable_voters(&self) -> Option<&[ReplicaId]> {
         let members = self.members();

@@ -300,13 +300,11 @@ impl Group {
     }
 
     /// The term of an entry from [`Self::known_from`] up to the last one.
-    #[doc(hidden)]
     #[must_use]
     pub fn term_at(&self, index: LogIndex) -> Term {
         Term(self.node.raft.raft_log.term(index.0).unwrap_or_default())
     }
 
-    #[doc(hidden)]
     pub fn has(&self, index: LogIndex, term: Term) -> bool {
         self.has_entry(index, term)
     }
@@ -320,7 +318,6 @@ impl Group {
 
     /// As [`Self::min_active_match`], among the followers for which `is_live` holds. Only ticks end
     /// a follower's activity, and a quiet group gets few.
-    #[doc(hidden)]
     pub fn min_live_match(&self, is_live: impl Fn(ReplicaId) -> bool) -> Option<LogIndex> {
         if self.node.raft.state != StateRole::Leader {
             return None;
@@ -345,7 +342,6 @@ impl Group {
     }
 
     /// As [`Self::membership`], without a copy.
-    #[doc(hidden)]
     #[must_use]
     pub fn members(&self) -> &Membership {
         &self.members
@@ -608,7 +604,6 @@ impl Group {
         }
     }
 
-    #[doc(hidden)]
     pub fn offer(&mut self, (index, term): (LogIndex, Term), data: Bytes) {
         self.offer_snapshot((index, term), data);
     }

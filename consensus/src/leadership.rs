@@ -51,7 +51,6 @@ impl Group {
     }
 
     /// The candidate that wins with this replica's vote, until it has announced itself as the leader.
-    #[doc(hidden)]
     #[must_use]
     pub fn elected_candidate(&self) -> Option<ReplicaId> {
         let raft = &self.node.raft;
@@ -113,7 +112,6 @@ impl Group {
         }
     }
 
-    #[doc(hidden)]
     pub fn hand_over(&mut self, to: ReplicaId) {
         self.transfer_leadership(to);
     }

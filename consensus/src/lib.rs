@@ -16,7 +16,6 @@ mod membership_codec;
 mod message;
 mod message_codec;
 mod pacing;
-mod released;
 mod reset;
 mod rollback;
 mod snapshot;

@@ -187,7 +187,6 @@ impl Group {
         progress.is_some_and(|progress| progress.committed_index >= self.membership_index.0)
     }
 
-    #[doc(hidden)]
     pub fn is_told(&self, replica: ReplicaId) -> bool {
         self.knows_membership(replica)
     }

@@ -89,7 +89,6 @@ impl Message {
         (LogIndex(self.0.index), Term(self.0.log_term))
     }
 
-    #[doc(hidden)]
     pub fn before(&self) -> (LogIndex, Term) {
         self.prev_entry()
     }

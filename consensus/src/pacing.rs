@@ -40,21 +40,18 @@ pub(crate) fn responds_to_notice(message: &eraftpb::Message) -> bool {
 impl Group {
     /// Turns the saving of messages on or off. While it is on, the caller has to call
     /// [`Self::announce_commit`] soon after [`Self::owes_commit`] holds.
-    #[doc(hidden)]
     pub fn send_sparingly(&mut self, is_sparing: bool) {
         self.pacing.is_sparing = is_sparing;
         self.node.skip_bcast_commit(is_sparing);
     }
 
     /// See [`Self::send_sparingly`].
-    #[doc(hidden)]
     #[must_use]
     pub fn is_sparing(&self) -> bool {
         self.pacing.is_sparing
     }
 
     /// Whether this replica leads, and has a commit index that it has not sent to its followers.
-    #[doc(hidden)]
     #[must_use]
     pub fn owes_commit(&self) -> bool {
         let raft = &self.node.raft;
@@ -65,7 +62,6 @@ impl Group {
     }
 
     /// Sends the commit index to the followers, unless an append has carried it.
-    #[doc(hidden)]
     pub fn announce_commit(&mut self) {
         if self.owes_commit() {
             self.pacing.announced = self.node.raft.raft_log.committed;
@@ -81,14 +77,12 @@ impl Group {
     }
 
     /// The notices of quiescence have carried the commit index.
-    #[doc(hidden)]
     pub fn note_quiescence(&mut self) {
         self.pacing.announced = self.node.raft.raft_log.committed;
     }
 
     /// The heartbeat for which a leader's notice stands, if this replica has the notice's entry and
     /// does not know that it is committed.
-    #[doc(hidden)]
     #[must_use]
     pub fn heartbeat_for_notice(
         &self,

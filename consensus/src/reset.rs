@@ -37,7 +37,6 @@ impl Group {
 
     /// Starts anew with another id or log, and keeps the restrictions after a possible rollback. No
     /// write may be outstanding.
-    #[doc(hidden)]
     pub fn restart(&mut self, config: GroupConfig, state: GroupState) {
         let (restraint, is_sparing) = (self.restraint, self.is_sparing());
         *self = Self::new(config, state);
@@ -47,7 +46,6 @@ impl Group {
 
     /// Keeps the commit index out of responses, while it may refer to entries that a reset has
     /// given up.
-    #[doc(hidden)]
     pub fn hide_commit(&mut self, is_hidden: bool) {
         self.hides_commit = is_hidden;
     }

@@ -19,7 +19,6 @@ const PAUSE_MAX: u32 = 16;
 const PAUSE_AFTER_DAMAGE: u32 = 1_440;
 
 /// The reports about all logs of a shard; clones share them. Any thread may add one.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct DamageReports(Arc<Mutex<Reports>>);
 
@@ -127,7 +126,6 @@ impl DamageReports {
 }
 
 /// Reported files of any of a shard's logs.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct DamagedFiles(BTreeSet<ReportedFile>);
 

@@ -85,7 +85,6 @@ impl<D: Disk> FileCache<D> {
     }
 
     /// The damaged derived files of the logs that share this cache.
-    #[doc(hidden)]
     #[must_use]
     pub fn damage(&self) -> &DamageReports {
         &self.damage

@@ -18,14 +18,11 @@ pub mod manifest;
 pub mod partition;
 mod partition_files;
 pub mod producers;
-mod released;
 mod segment;
-#[doc(hidden)]
 pub mod write_cache;
 
 pub use checksum::crc32c;
 pub use config::{CompactionConfig, LogConfig, TieringConfig};
-#[doc(hidden)]
 pub use damage_reports::{DamageReports, DamagedFiles};
 pub use file_cache::FileCache;
 pub use group::GroupId;
@@ -33,7 +30,3 @@ pub use index::{AbortedTxn, EntryRecord};
 pub use partition::PartitionLog;
 pub use partition_files::PartitionFiles;
 pub use segment::{Compacted, FileKind, SegmentId, SegmentState};
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::PartitionFiles as LogHome;

@@ -31,7 +31,6 @@ pub(crate) const CACHED_FILES_MAX: usize = 32_768;
 
 /// The most bytes of a partition, beyond one batch, that a read copies into memory when it cannot
 /// keep the file open. The shard waits for the disk about as long as for a batch header.
-#[doc(hidden)]
 pub const COPIED_READ_BYTES_MAX: u64 = 64 << 10;
 
 /// Bytes that a partition buffers before writing to its segment. One write of 512 KiB costs a third

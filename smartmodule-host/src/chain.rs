@@ -60,7 +60,6 @@ impl Step {
         }
     }
 
-    #[doc(hidden)]
     pub fn remembers(&self) -> bool {
         self.is_stateful()
     }
@@ -126,7 +125,6 @@ impl Chain {
         self.steps.iter().any(Step::is_stateful)
     }
 
-    #[doc(hidden)]
     pub fn remembers(&self) -> bool {
         self.is_stateful()
     }

@@ -80,7 +80,6 @@ impl Engine {
     }
 
     /// Sends the lines that modules print to `log` instead of the standard error.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_log(self, log: fn(&str)) -> Self {
         Self { log, ..self }

@@ -64,7 +64,6 @@ const AWAITING_SCHEMA: &str = "waiting for the schema registry";
 
 impl Fault {
     /// Whether the run has to be repeated when the registry is available.
-    #[doc(hidden)]
     #[must_use]
     pub fn awaits_schema(&self) -> bool {
         matches!(&self.cause, Cause::NoInstance(text) if text.starts_with(AWAITING_SCHEMA))

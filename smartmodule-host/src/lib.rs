@@ -20,8 +20,6 @@ pub mod native;
 mod pass;
 mod penalty;
 mod printer;
-mod released;
-#[doc(hidden)]
 pub mod schemas;
 mod session;
 mod tally;
@@ -35,9 +33,4 @@ pub use inspect::{Kind, ModuleError, ModuleFacts, inspect, unpack};
 pub use item::Item;
 pub use module::{Module, ModuleHash, Parameters};
 pub use session::{ChainOutput, OnRefusal, Refused, Session};
-#[doc(hidden)]
 pub use tally::Tally;
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::ChainOutput as Done;

@@ -143,12 +143,6 @@ pub(crate) const fn run_output_bytes_max(input_bytes: usize) -> usize {
 const _: () = assert!(MEMORY_BYTES_RENEW < MEMORY_BYTES_MAX);
 const _: () = assert!(FUNCTION_BYTES_MAX < MODULE_BYTES_MAX);
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    PENALTY_POINTS_MAX as BAD_MARKS_MAX, PENALTY_POINTS_PER_CALL as BAD_MARKS_PER_CALL,
-};
-
 /// The schemas that a session keeps, so that it need not ask its source for each record.
 pub(crate) const SESSION_SCHEMAS_MAX: usize = 64;
 

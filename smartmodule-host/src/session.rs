@@ -89,7 +89,6 @@ impl Session {
 
     /// A session for a view, whose steps must be stateless. The time that a module reads is the
     /// record's timestamp, and its random bytes are derived from the record.
-    #[doc(hidden)]
     #[must_use]
     pub fn repeatable(chain: &Arc<Chain>) -> Self {
         Self {
@@ -99,13 +98,11 @@ impl Session {
     }
 
     /// Sets where the next runs find the schemas of their records.
-    #[doc(hidden)]
     pub fn set_schemas(&mut self, source: Option<Arc<dyn SchemaSource>>) {
         self.schemas = SchemaReader::new(source);
     }
 
     /// Returns the counts of the runs since the last call.
-    #[doc(hidden)]
     pub fn take_tally(&mut self) -> Tally {
         std::mem::take(&mut self.tally)
     }
@@ -128,7 +125,6 @@ impl Session {
         wanted.reduce(LookBack::union)
     }
 
-    #[doc(hidden)]
     pub fn wants(&self) -> Option<LookBack> {
         self.required_look_back()
     }

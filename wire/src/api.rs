@@ -58,7 +58,6 @@ impl ApiKey {
         self.code() >= 20_000
     }
 
-    #[doc(hidden)]
     pub const fn is_own(self) -> bool {
         self.is_extension()
     }

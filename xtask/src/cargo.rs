@@ -9,7 +9,7 @@ use serde::Deserialize;
 use crate::paths;
 
 /// Selecting this package beside another gives the libraries the features of `--workspace`.
-pub(crate) const SHARED_FEATURES: &str = "--package=thalweg-released";
+pub(crate) const SHARED_FEATURES: &str = "--package=thalweg-shared-features";
 
 /// Cargo, with arguments that are separated by spaces.
 pub(crate) fn command(args: &str) -> Command {

@@ -334,8 +334,8 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     ("flow/bench", &["flow/model", "client", "model", "testkit"]),
 ];
 
-/// The crate that tests the released items of all others.
-pub(crate) const USES_ALL: &str = "released";
+/// The empty crate that depends on all others, so that Cargo unifies their features.
+pub(crate) const USES_ALL: &str = "shared-features";
 
 /// Dependencies that only tests may have. The simulator checks the histories of real processes, the
 /// client stands in for a worker, the engine's tests are written in SQL, and `testkit` starts
@@ -363,7 +363,6 @@ pub(crate) const RESTRICTED: &[(&str, &[&str])] = &[
             "compat",
             "cli",
             "compat-tests",
-            "released",
             "flow/connector-api",
             "flow/connectors/kafka",
             "flow/connectors/database",

@@ -33,7 +33,6 @@ pub use audit::{Audited, RegistryChange};
 pub use caller::CLIENT_ID;
 pub use node::{Connection, Credentials, Identity, Node, Policy};
 pub use registry::{Inspection, Schemas};
-#[doc(hidden)]
 pub use registry::{NoCodec, TopicCodecs};
 
 use crate::guard::Guard;

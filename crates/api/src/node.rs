@@ -17,7 +17,6 @@ pub trait Node: Send + Sync {
     /// The current metadata; none while the node does not serve.
     fn image(&self) -> Option<MetadataImage>;
     /// The metadata of a node whose start waits for other nodes. It may be out of date.
-    #[doc(hidden)]
     fn image_while_waiting(&self) -> Option<MetadataImage> {
         None
     }
@@ -39,12 +38,10 @@ pub trait Node: Send + Sync {
         resource: (ResourceType, &str),
     ) -> bool;
     /// Whether a permission on the cluster allows the caller to create this topic.
-    #[doc(hidden)]
     fn cluster_allows_creating(&self, _caller: &Identity, _topic: &str) -> bool {
         false
     }
     /// How to allow requests without credentials, unless the node is meant to require them.
-    #[doc(hidden)]
     fn anonymous_access_advice(&self) -> Option<&'static str> {
         None
     }

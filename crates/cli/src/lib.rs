@@ -266,7 +266,3 @@ fn print_usage_error(mut error: clap::Error) -> ExitCode {
     drop(written);
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(EXIT_FAILED))
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{RunTrial as Try, TrialOutput as Tried};

@@ -149,7 +149,6 @@ impl Client {
     }
 
     /// Sets one config of a topic.
-    #[doc(hidden)]
     pub async fn set_topic_config(
         &self,
         name: &str,

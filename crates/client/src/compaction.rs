@@ -41,7 +41,6 @@ impl Client {
     /// For each partition, its leader epoch, and the offsets after its last rewritten segment, record
     /// with an unknown history, expired tombstone, and record that was dropped for lack of a key. It
     /// omits the partitions of release 0.4.0, and returns `None` for another product's brokers.
-    #[doc(hidden)]
     pub async fn removals(
         &self,
         topic: &str,

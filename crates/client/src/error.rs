@@ -158,7 +158,6 @@ impl ClientError {
     }
 
     /// Whether the broker runs, but serves no clients because it waits for other nodes.
-    #[doc(hidden)]
     pub fn is_waiting_node(&self) -> bool {
         matches!(self, Self::Connect { cause, .. } if cause.kind() == io::ErrorKind::ResourceBusy)
     }

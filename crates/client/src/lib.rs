@@ -11,15 +11,12 @@
 mod address;
 mod admin;
 #[cfg(feature = "aws")]
-#[doc(hidden)]
 pub mod aws;
-#[doc(hidden)]
 pub mod cgroup;
 mod compaction;
 mod connection;
 mod controller;
 mod error;
-#[doc(hidden)]
 pub mod exported;
 mod fetcher;
 mod group_offsets;
@@ -35,20 +32,16 @@ mod pool;
 mod portable_security;
 mod produce_frame;
 mod producer;
-#[doc(hidden)]
 pub mod providers;
 mod registry;
 mod registry_call;
-mod released;
 mod retry;
 mod router;
 mod security;
 mod smartmodules;
 pub mod sql;
-#[doc(hidden)]
 pub mod tables;
 mod token;
-#[doc(hidden)]
 pub mod transforms;
 mod users;
 mod versions;
@@ -64,7 +57,6 @@ pub use fetcher::{FetchError, Fetched, Fetcher, FetcherConfig, LeaderEpochs};
 pub use membership::{GroupConfig, GroupMember, GroupProtocol, MemberState, Membership, Rejoin};
 pub use offsets::{Bounds, OffsetAt};
 pub use partition::{Offsets, TopicPartition, murmur2};
-#[doc(hidden)]
 pub use pool::Pool;
 pub use producer::{
     Acks, Batch, BatchWriter, Idempotence, ProduceError, Producer, ProducerOptions, Receipt,

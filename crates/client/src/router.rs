@@ -184,7 +184,6 @@ impl Client {
     }
 
     /// The name with which this client signs in, if it has a password.
-    #[doc(hidden)]
     pub fn user_name(&self) -> Option<&str> {
         match &self.security.sasl {
             Some(SaslCredentials::Password { name, is_token, .. }) if !is_token => Some(name),
@@ -227,7 +226,6 @@ impl Client {
 
     /// Connections to all bootstrap servers that respond, including those that wait for other nodes
     /// and so serve only the requests that explain or end that wait.
-    #[doc(hidden)]
     pub async fn bootstrap_nodes(&self) -> Vec<Connection> {
         let mut connections = Vec::new();
         for address in &self.bootstrap {
@@ -296,7 +294,6 @@ impl Client {
         }
     }
 
-    #[doc(hidden)]
     pub async fn ask<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
         self.send(request).await
     }

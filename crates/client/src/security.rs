@@ -117,7 +117,6 @@ impl Security {
     }
 
     /// Refuses a `sasl.mechanism` that this client lacks, without reading any file.
-    #[doc(hidden)]
     pub fn check_mechanism(name: &str) -> Result<(), String> {
         if cfg!(feature = "aws") && name.trim().eq_ignore_ascii_case(MSK_IAM) {
             return Ok(());

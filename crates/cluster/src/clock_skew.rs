@@ -63,10 +63,6 @@ pub(crate) fn format_duration(millis: u64) -> String {
     format!("{} {name}", (millis + unit / 2) / unit)
 }
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{CLOCK_CHECK_INTERVAL as COMPARED_EVERY, ClockSkewMonitor as Clocks};
-
 #[cfg(test)]
 mod tests {
     use super::*;

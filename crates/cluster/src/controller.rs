@@ -172,10 +172,3 @@ pub fn removed_message(node: BrokerId) -> String {
         "node {node} was removed from this cluster; to rejoin, start it with an empty data directory"
     )
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    admit as take_in, complete_reassignments as note_moved, join_response as joined,
-    removed_message as removed,
-};

@@ -10,7 +10,3 @@ use thalweg_model::defect::{self, Defect};
 pub fn is_current(loaded_in: LeaderEpoch, led_in: Option<LeaderEpoch>) -> bool {
     led_in == Some(loaded_in) || defect::is_on(Defect::OldCoordinatorKept)
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::is_current as is_kept;

@@ -75,7 +75,6 @@ impl Discovery {
         &self.config
     }
 
-    #[doc(hidden)]
     pub fn wish(&self) -> &Wish {
         self.config()
     }
@@ -96,7 +95,6 @@ impl Discovery {
     }
 
     /// Records why the handshake with the node at an address has failed.
-    #[doc(hidden)]
     pub fn record_refusal(&mut self, address: &str, reason: String) {
         self.probes.remove(address);
         self.refusals.insert(address.to_owned(), reason);
@@ -108,7 +106,6 @@ impl Discovery {
         self.probes.remove(address);
     }
 
-    #[doc(hidden)]
     pub fn lose(&mut self, address: &str) {
         self.forget(address);
     }
@@ -219,10 +216,6 @@ impl Discovery {
         }
     }
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{Discovery as Search, ProbeResult as Heard};
 
 #[cfg(test)]
 mod tests {

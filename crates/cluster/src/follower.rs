@@ -114,7 +114,6 @@ impl Follower {
     }
 
     /// The newest image, for less than the cost of a clone.
-    #[doc(hidden)]
     #[must_use]
     pub fn shared_image(&self) -> Arc<MetadataImage> {
         Arc::clone(&self.image)

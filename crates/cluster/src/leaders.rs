@@ -40,7 +40,6 @@ impl Leaders {
         true
     }
 
-    #[doc(hidden)]
     pub fn take(&mut self, partition: TopicPartition, announced: LeaderAndIsr) -> bool {
         self.update(partition, announced)
     }
@@ -57,7 +56,6 @@ impl Leaders {
             .retain(|_, leading| leading.broker != broker);
     }
 
-    #[doc(hidden)]
     pub fn lose(&mut self, broker: BrokerId) {
         self.forget_broker(broker);
     }

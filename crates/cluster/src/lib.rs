@@ -28,14 +28,11 @@ mod follower;
 mod leaders;
 pub mod local_replicas;
 pub mod maintenance;
-#[doc(hidden)]
 pub mod majority_time;
 pub mod message;
 pub mod metadata_log;
 pub mod missing_voters;
-#[doc(hidden)]
 pub mod node_ids;
-#[doc(hidden)]
 pub mod node_recovery;
 pub mod peer;
 pub mod preferred;
@@ -43,13 +40,10 @@ pub mod quorum_loss;
 pub mod reassignment;
 pub mod rebuild;
 pub mod recovery;
-mod released;
-#[doc(hidden)]
 pub mod remains;
 pub mod rollback;
 pub mod snapshot;
 pub mod sole_voter;
-#[doc(hidden)]
 pub mod survivors;
 pub mod unclean;
 pub mod upkeep;
@@ -57,11 +51,3 @@ pub mod upkeep;
 pub use append_outcome::AppendOutcome;
 pub use follower::{FollowError, Follower, MetadataEvent};
 pub use leaders::{LeaderAndIsr, Leaders};
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    AppendOutcome as Fate, LeaderAndIsr as Leading, MetadataEvent as News, clock_skew as clocks,
-    coordinator_epoch as seat, discovery as search, local_replicas as holdings,
-    missing_voters as missed, reassignment as moves,
-};

@@ -33,7 +33,6 @@ impl PartitionLocation {
         }
     }
 
-    #[doc(hidden)]
     pub fn here(self) -> Option<GroupId> {
         self.local_group()
     }
@@ -75,7 +74,6 @@ pub fn reconcile_topic<D: Disk>(
 }
 
 /// The part of a topic that is reconciled in one step.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Slice {
     /// The indexes of its partitions.
@@ -112,7 +110,6 @@ impl Slice {
 
 /// As [`reconcile_topic`], for the partitions of a slice. Existing replicas are always configured.
 /// A partition whose replica has to wait is reported as being elsewhere.
-#[doc(hidden)]
 pub fn reconcile_slice<D: Disk>(
     shard: &mut Shard<D>,
     (node, directories): (BrokerId, &[Uuid]),
@@ -406,13 +403,6 @@ pub fn drop_removed<D: Disk>(
     }
     unknown
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    PartitionLocation as Place, TopicReplicas as Held, completed_reassignments as settled,
-    reconcile_topic as hold,
-};
 
 #[cfg(test)]
 mod tests {

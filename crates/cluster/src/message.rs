@@ -575,10 +575,6 @@ pub fn uuid(bytes: &[u8]) -> Option<Uuid> {
     Some(Uuid::from_bytes(bytes.try_into().ok()?))
 }
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{ControllerCommand as Ask, ControllerReply as Told};
-
 #[cfg(test)]
 mod tests {
     use super::*;

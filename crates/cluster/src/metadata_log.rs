@@ -74,7 +74,6 @@ pub(crate) fn end<D: Disk>(shard: &Shard<D>) -> Option<LogEnd> {
 ///
 /// # Errors
 /// A record is too large, or the disk fails.
-#[doc(hidden)]
 pub fn write<D: Disk>(
     disk: &D,
     records: &[MetadataRecord],
@@ -171,7 +170,3 @@ pub fn set_aside<D: Disk>(shard: &mut Shard<D>, discarded: Option<ReplicaId>) {
 pub fn node_of(replica: ReplicaId, founder: BrokerId) -> BrokerId {
     node_of_replica(replica).unwrap_or(founder)
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{apply_quorum as match_quorum, locate_members as know_members, node_of as home};

@@ -34,10 +34,6 @@ impl MissingVoters {
     }
 }
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::MissingVoters as Missed;
-
 #[cfg(test)]
 mod tests {
     use super::*;

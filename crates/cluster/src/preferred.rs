@@ -74,7 +74,3 @@ pub fn transfer_leadership<D: Disk>(
         }
     }
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::transfer_leadership as hand_over;

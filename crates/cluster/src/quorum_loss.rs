@@ -74,10 +74,6 @@ pub fn decide(
     }
 }
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::decide as judge;
-
 #[cfg(test)]
 mod tests {
     use thalweg_metadata::image::metadata_replica;

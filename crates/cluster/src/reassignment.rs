@@ -51,7 +51,6 @@ impl Obsolete {
         }
     }
 
-    #[doc(hidden)]
     pub fn give_up(&mut self, groups: &[GroupId], now: Tick) {
         self.schedule_removal(groups, now);
     }
@@ -105,7 +104,3 @@ impl Obsolete {
         removed
     }
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{CHANGE_LEASE_MS as ALLOWED_MS, OBSOLETE_GRACE_MS as KEPT_MS};

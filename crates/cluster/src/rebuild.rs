@@ -224,10 +224,6 @@ fn place(on_disk: &[&FoundReplica], records: &mut Vec<R>) {
     }
 }
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::FoundReplica as Found;
-
 #[cfg(test)]
 mod tests {
     use thalweg_metadata::acl::Acl;

@@ -95,9 +95,11 @@ fn given_up_feature(node: BrokerId) -> String {
 
 /// The records that mark the lost nodes as given up, and the other nodes as not. `image` is
 /// the one from before [`quorum_records`].
-#[doc(hidden)]
 #[must_use]
-pub fn given_up_records(image: &MetadataImage, is_lost: impl Fn(BrokerId) -> bool) -> Vec<R> {
+pub(crate) fn given_up_records(
+    image: &MetadataImage,
+    is_lost: impl Fn(BrokerId) -> bool,
+) -> Vec<R> {
     let lost_before: Vec<_> = given_up(image).collect();
     let marks = image.nodes().map(|node| node.id).map(|node| {
         R::FeatureLevelSet(FeatureLevelSet {

@@ -32,8 +32,7 @@ pub fn act<D: Disk>(shard: &mut Shard<D>, follower: &Follower, now: Now) -> Take
 }
 
 /// As [`act`], where no replica waits for a partner on one of the nodes that are `dispensable`.
-#[doc(hidden)]
-pub fn act_without<D: Disk>(
+pub(crate) fn act_without<D: Disk>(
     shard: &mut Shard<D>,
     follower: &Follower,
     dispensable: &BTreeSet<BrokerId>,

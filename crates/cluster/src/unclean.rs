@@ -87,7 +87,6 @@ impl LogEnds {
     }
 
     /// Whether the node responds to requests for its remains.
-    #[doc(hidden)]
     #[must_use]
     pub fn salvages(&self) -> bool {
         self.salvages

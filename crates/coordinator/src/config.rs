@@ -31,7 +31,6 @@ impl MigrationPolicy {
         found.map(|(_, policy)| *policy)
     }
 
-    #[doc(hidden)]
     pub fn named(name: &str) -> Option<Self> {
         Self::from_name(name)
     }

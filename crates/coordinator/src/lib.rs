@@ -16,7 +16,6 @@ pub mod limits;
 pub mod messages;
 pub mod modern;
 mod placement;
-mod released;
 pub mod runtime;
 mod shard;
 pub mod share;

@@ -40,9 +40,3 @@ pub const SHARE_UPDATES_MAX: u32 = 500;
 /// Maximum number of obsolete share state records that are retained. Each takes 100 to 200 bytes,
 /// so a few MB per partition.
 pub const SHARE_RECORDS_KEPT_MAX: i64 = 20_000;
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    TRANSACTION_WAIT_TIMEOUT as TRANSACTION_PATIENCE, WAITING_REQUESTS_MAX as QUESTIONS_WAITING_MAX,
-};

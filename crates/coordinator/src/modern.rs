@@ -140,7 +140,6 @@ impl ModernGroup {
         }
     }
 
-    #[doc(hidden)]
     pub fn consumers(&self) -> Option<&ConsumerGroup> {
         self.as_consumer()
     }
@@ -154,7 +153,6 @@ impl ModernGroup {
         }
     }
 
-    #[doc(hidden)]
     pub fn sharers(&self) -> Option<&ShareGroup> {
         self.as_share()
     }
@@ -175,7 +173,6 @@ impl ModernGroup {
         }
     }
 
-    #[doc(hidden)]
     pub fn streams(&self) -> Option<&StreamsGroup> {
         self.as_streams()
     }

@@ -12,7 +12,6 @@ mod der;
 pub mod jaas;
 pub mod keystore;
 pub mod mapping;
-mod released;
 pub mod sasl;
 pub mod subject;
 pub mod tls;

@@ -43,7 +43,6 @@ pub fn subject(certificate: &[u8]) -> Option<String> {
 }
 
 /// The end of a certificate's validity, in seconds since 1970; `None` if it is malformed.
-#[doc(hidden)]
 #[must_use]
 pub fn not_after(certificate: &[u8]) -> Option<i64> {
     let mut parser = X509CertificateParser::new().with_deep_parse_extensions(false);

@@ -131,7 +131,6 @@ impl KeySet {
         }
     }
 
-    #[doc(hidden)]
     pub fn knows(&self, token: &str) -> bool {
         self.has_key_for(token)
     }
@@ -450,7 +449,3 @@ fn strings(value: Option<&Value>) -> Option<Vec<&str>> {
         Some(_) => None,
     }
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::TokenRequirements as Expected;

@@ -74,7 +74,3 @@ pub fn input(target: &Target, rng: &mut Rng) -> Vec<u8> {
     }
     input
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{Rng as Dice, remove_memory_limit as unbind};

@@ -15,7 +15,6 @@ impl Rng {
         number
     }
 
-    #[doc(hidden)]
     pub fn roll(&mut self) -> u64 {
         self.next_u64()
     }

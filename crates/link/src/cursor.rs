@@ -186,7 +186,6 @@ impl Cursor {
         (self.next, self.is_checked) = (self.end, false);
     }
 
-    #[doc(hidden)]
     pub fn doubt(&mut self) {
         self.require_recheck();
     }

@@ -14,7 +14,6 @@ pub mod cursor;
 pub mod cutover;
 pub mod edge;
 pub mod groups;
-#[doc(hidden)]
 pub mod positions;
 pub mod rating;
 pub mod report;
@@ -55,7 +54,3 @@ impl Action {
         all.into_iter().find(|action| *action as i8 == code)
     }
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::throttle as pace;

@@ -12,7 +12,6 @@ pub mod image;
 pub mod limits;
 pub mod quota;
 pub mod record;
-mod released;
 pub mod start;
 pub mod transforms;
 

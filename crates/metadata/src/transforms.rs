@@ -64,7 +64,6 @@ pub trait NativeSteps: std::fmt::Debug {
     ) -> Option<Result<StepProperties, String>>;
 
     /// Whether a module may have the name of this step, and then replaces it.
-    #[doc(hidden)]
     fn is_replaceable(&self, _name: &str) -> bool {
         false
     }
@@ -287,10 +286,6 @@ fn short_look_back(text: &str) -> Result<LookBackSpec, TransformsError> {
     }
     Ok(spec)
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::StepProperties as StepFacts;
 
 #[cfg(test)]
 mod tests {

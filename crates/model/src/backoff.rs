@@ -13,19 +13,16 @@ pub struct Backoff {
 
 impl Backoff {
     /// Creates a backoff with these bounds.
-    #[doc(hidden)]
     pub const fn new(min: Duration, max: Duration) -> Self {
         Self { min, max }
     }
 
     /// Returns the pause that follows `previous`, which is zero before the first one.
-    #[doc(hidden)]
     pub fn after(self, previous: Duration) -> Duration {
         previous.saturating_mul(2).max(self.min).min(self.max)
     }
 
     /// Returns the pause after this many failures in a row.
-    #[doc(hidden)]
     pub fn after_failures(self, count: usize) -> Duration {
         (1..count.min(64)).fold(self.after(Duration::ZERO), |pause, _| self.after(pause))
     }

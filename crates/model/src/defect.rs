@@ -188,7 +188,6 @@ defects! {
 
 defects! {
     /// One bug that was added after 0.4.0.
-    #[doc(hidden)]
     enum LaterDefect;
 
     /// A producer snapshot that the manifest refers to is truncated and written again.

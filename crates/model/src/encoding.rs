@@ -45,10 +45,6 @@ fn decode_utf16(bytes: &[u8], unit: impl Fn([u8; 2]) -> u16) -> String {
         .collect()
 }
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::NotTextError as NoText;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,7 +3,6 @@
 //! No I/O, no clock, no async. Higher crates use these types in their interfaces.
 
 pub mod acl;
-#[doc(hidden)]
 pub mod backoff;
 pub mod batch;
 pub mod compression;
@@ -17,7 +16,6 @@ pub mod limits;
 mod offset;
 pub mod properties;
 pub mod random;
-mod released;
 mod time;
 mod topic_name;
 mod uuid;
@@ -34,7 +32,3 @@ pub use topic_name::{
     TopicNameError, check_topic_name, is_internal_topic,
 };
 pub use uuid::Uuid;
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::parse_duration as parse_short_time;

@@ -31,10 +31,3 @@ pub const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 /// Longest key that compaction loads and compares: eight times Kafka's default message size limit.
 /// Records with a longer key are always kept.
 pub const COMPACTED_KEY_BYTES_MAX: usize = 8 << 20;
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    UNCOMPRESSED_BATCH_BYTES_MAX as PLAIN_BATCH_BYTES_MAX,
-    UNDECLARED_UNCOMPRESSED_BYTES_MAX as PLAIN_BYTES_UNSAID_MAX,
-};

@@ -3,8 +3,6 @@
 //! The default methods of [`Platform`] are the portable implementation, which macOS uses. Linux
 //! overrides them, unless `THALWEG_PLATFORM=portable` is set.
 
-#![doc(hidden)]
-
 mod interface;
 #[cfg(target_os = "linux")]
 mod linux;

@@ -45,7 +45,6 @@ impl Registry {
 impl Codec {
     /// Compiles a schema outside a registry. `references` are the name and the text of each schema
     /// that it imports, directly or not.
-    #[doc(hidden)]
     pub fn compile(
         id: i32,
         format: &str,
@@ -161,7 +160,6 @@ impl Codec {
 
     /// Returns what replaces a key or a value whose JSON form has changed, or `None` if both texts
     /// mean the same. The result names its schema in the same way as the original.
-    #[doc(hidden)]
     pub fn rewrite(
         &self,
         original: &Framed<'_>,
@@ -193,7 +191,6 @@ impl Codec {
     }
 
     /// The sorted names under which the JSON form wraps the values of Avro's unions.
-    #[doc(hidden)]
     pub fn branch_names(&self) -> &[String] {
         self.branch_names.get_or_init(|| match &*self.parsed {
             Parsed::Avro(it) => it.branch_names().into_iter().map(str::to_owned).collect(),
@@ -203,7 +200,6 @@ impl Codec {
 
     /// Removes those wrappers from a JSON form, except in unions with a branch that is `kept`. With
     /// a `changed` form of that result, it restores them there instead.
-    #[doc(hidden)]
     pub fn convert_unions(
         &self,
         json: &[u8],
@@ -228,7 +224,6 @@ impl Codec {
     }
 
     /// As [`Self::decode`], but the result may lack the fields that are not on this path of names.
-    #[doc(hidden)]
     pub fn decode_along(&self, framed: &Framed<'_>, path: &[String]) -> Checked<Vec<u8>> {
         let [_, data] = framed.payload;
         match &*self.parsed {

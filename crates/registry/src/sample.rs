@@ -16,7 +16,6 @@ pub(crate) const SAMPLE_VALUES_MAX: usize = 10_000;
 impl Registry {
     /// Returns valid values of a version, each after the schema id: one for each Protobuf message,
     /// and otherwise one. There is none if the schema's constraints are hard to meet.
-    #[doc(hidden)]
     pub fn samples(&self, version: &Version) -> Vec<Vec<u8>> {
         let Ok(codec) = self.codec(version) else {
             return Vec::new();

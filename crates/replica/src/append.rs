@@ -148,7 +148,6 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// The error that a client's append would get.
-    #[doc(hidden)]
     pub fn check_room(
         &mut self,
         group: GroupId,

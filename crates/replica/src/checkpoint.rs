@@ -215,7 +215,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Erases the journal's copies of all records so far, after the next two checkpoints.
-    #[doc(hidden)]
     pub fn schedule_erasure(&mut self) {
         self.journal.schedule_erasure();
     }
@@ -351,7 +350,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// How many checkpoints have succeeded since the shard was opened.
-    #[doc(hidden)]
     #[must_use]
     pub fn completed_checkpoints(&self) -> u64 {
         self.checkpoints.completed
@@ -626,7 +624,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// As [`Self::retain`], for those of these replicas that still exist.
-    #[doc(hidden)]
     pub fn retain_some(&mut self, groups: &[GroupId], now: Now) {
         let mut advanced = Vec::new();
         for group in groups {

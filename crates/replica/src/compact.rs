@@ -265,7 +265,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// What compaction has removed from a partition's log; `None` if it is not on this shard.
-    #[doc(hidden)]
     #[must_use]
     pub fn removals(&self, group: GroupId) -> Option<Removals> {
         Some(self.replicas.get(&group)?.log.removals())

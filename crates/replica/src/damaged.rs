@@ -40,7 +40,6 @@ pub struct DamagedReplica {
 
 impl DamagedReplica {
     /// The group that it has again if its files return.
-    #[doc(hidden)]
     #[must_use]
     pub fn group(&self) -> GroupId {
         self.group
@@ -129,7 +128,6 @@ impl<D: Disk> Shard<D> {
 
     /// For each replica from `from` on: the path that its latest appends depend on, if it has any
     /// since the last checkpoint and no other voter has them.
-    #[doc(hidden)]
     pub fn sole_copies(&self, from: GroupId) -> impl Iterator<Item = (GroupId, Option<PathBuf>)> {
         self.replicas.values_from(from).map(|replica| {
             let is_at_risk = replica.log.is_changed() && replica.group.is_alone();

@@ -174,7 +174,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Frees the preallocated space of all logs, before a shutdown.
-    #[doc(hidden)]
     pub fn end_preallocation(&mut self) {
         for replica in self.replicas.values_mut() {
             replica.log.allow_preallocation(false);

@@ -95,14 +95,12 @@ impl<D: Disk> Shard<D> {
 
     /// The elections that replicas of this shard have won, except for a partition's first one and
     /// those of a sole replica.
-    #[doc(hidden)]
     #[must_use]
     pub fn elections(&self) -> u64 {
         self.schedule.elections
     }
 
     /// Changes how many campaigns may run at a time. The simulator has few partitions.
-    #[doc(hidden)]
     pub fn limit_campaigns(&mut self, count: usize) {
         self.schedule.running_max = count;
     }

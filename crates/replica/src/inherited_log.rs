@@ -39,7 +39,6 @@ enum Overlap {
 
 impl<D: Disk> Shard<D> {
     /// Names the heir of a discarded replica, with the term of the election, or withdraws it.
-    #[doc(hidden)]
     pub fn set_heir(&mut self, group: GroupId, heir: Option<(ReplicaId, Term)>) {
         let Some(replica) = self.replicas.get_mut(&group) else {
             return;
@@ -56,7 +55,6 @@ impl<D: Disk> Shard<D> {
 
     /// Turns a discarded replica into its heir. Returns false if it has none, is still writing, or
     /// cannot read its log.
-    #[doc(hidden)]
     pub fn pass_to_heir(&mut self, group: GroupId) -> bool {
         let Some(replica) = self.replicas.get_mut(&group) else {
             return false;

@@ -58,7 +58,6 @@ impl<D: Disk> Shard<D> {
         true
     }
 
-    #[doc(hidden)]
     pub fn hand_over(&mut self, group: GroupId, to: Option<ReplicaId>, now: Now) -> bool {
         self.transfer_leadership(group, to, now)
     }

@@ -48,7 +48,6 @@ mod quiesce;
 mod read;
 mod rebuild;
 mod recovery;
-mod released;
 mod remains;
 mod replace_log;
 mod replicas;
@@ -87,18 +86,14 @@ pub use message::{FilePart, FileRequest, PeerMessage, Rest};
 pub use message_codec::PeerMessageError;
 pub use mirror::{MirrorError, MirrorPhase, MirrorStatus, Mirrored};
 pub use partition::PartitionSpec;
-#[doc(hidden)]
 pub use producer_limit::ProducerTotals;
 pub use progress::Progress;
-#[doc(hidden)]
 pub use quarantine::Conflicts;
 pub use read::{
     AccessError, FoundOffset, Isolation, Marks, OffsetTarget, Piece, Read, ReadRequest,
 };
 pub use recovery::OpenError;
-#[doc(hidden)]
 pub use remains::{Lender, Remains};
-#[doc(hidden)]
 pub use salvage::{SalvageJob, Salvaged};
 pub use segment_copy::{CatchUpRead, Copied, CopyJob, PartRead};
 pub use shard::{Shard, ShardConfig};
@@ -108,11 +103,4 @@ pub use tier::{TierChange, TierStatus};
 pub use unclean_election::{LogEnd, UncleanElection};
 pub use watches::{WatchId, Watches};
 pub use write_behind::{RangeWriteJob, RangesWritten};
-#[doc(hidden)]
 pub use write_caching::{CacheLimits, CacheScope};
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    CatchUpRead as EntriesWanted, RangeWriteJob as StretchJob, RangesWritten as StretchesWritten,
-};

@@ -276,29 +276,11 @@ pub(crate) const CACHED_BYTES_MAX: u64 = 1 << 30;
 /// checkpoint has to sync all that is cached, and the next ones arrive meanwhile.
 pub(crate) const CACHED_RINGS_MAX: u64 = 8;
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    CAMPAIGN_RETRY_MS as CAMPAIGN_AGAIN_MS, CATCH_UP_BYTES_MAX as ARRIVING_BYTES_MAX,
-    CATCH_UP_PARTITION_BYTES_MAX as ARRIVING_PARTITION_BYTES_MAX,
-    CATCH_UP_WAIT_TICKS_MAX as ARRIVING_TICKS_MAX, LEADER_TRANSFER_MS_MAX as HAND_OVER_MS_MAX,
-    LINK_RECOVERY_TICKS as LINK_BACK_TICKS, QUIESCE_TICKS as REST_TICKS,
-    RANGE_BUFFER_BYTES as STRETCH_BUFFER_BYTES, RANGE_BYTES_MIN as STRETCH_BYTES_MIN,
-    SNAPSHOT_BYTES_MAX as BEGINNING_BYTES_MAX,
-    SNAPSHOT_PRODUCERS_BYTES_MAX as BEGINNING_PRODUCERS_BYTES_MAX,
-    THROTTLED_PARTS_PER_SECOND as PACED_PARTS_PER_SECOND,
-};
-
 // Earlier releases had this limit here.
-#[doc(hidden)]
 pub const INLINE_ENTRY_BYTES_MAX: u64 = thalweg_log::limits::INLINE_ENTRY_BYTES_MAX as u64;
 
 // Earlier releases had these limits of writes past the page cache. Nothing depends on them.
-#[doc(hidden)]
-pub const RANGE_BYTES_MIN: u64 = 64 << 10;
-#[doc(hidden)]
-pub const RANGE_BUFFER_BYTES: usize = 512 << 10;
-#[doc(hidden)]
-pub const CACHED_AFTER_READ_MS: u64 = 15 * 60 * 1000;
-#[doc(hidden)]
-pub const SWEEPS_MAX: usize = 3;
+pub(crate) const RANGE_BYTES_MIN: u64 = 64 << 10;
+pub(crate) const RANGE_BUFFER_BYTES: usize = 512 << 10;
+pub(crate) const CACHED_AFTER_READ_MS: u64 = 15 * 60 * 1000;
+pub(crate) const SWEEPS_MAX: usize = 3;

@@ -120,14 +120,12 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    #[doc(hidden)]
     pub fn heard(&mut self, node: BrokerId, incarnation: u64, now: Now) {
         self.on_heartbeat(node, incarnation, now);
     }
 
     /// Notes that a node is working, but cannot tick its groups now. Their followers wait for it
     /// while its heartbeats go on.
-    #[doc(hidden)]
     pub fn on_peer_busy(&mut self, node: BrokerId) {
         if let Some(link) = self.links.nodes.get_mut(&node) {
             link.busy_ticks = LINK_SILENT_TICKS_MAX;
@@ -135,7 +133,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// How often the heartbeats of another node have timed out.
-    #[doc(hidden)]
     #[must_use]
     pub fn peer_timeouts(&self) -> u64 {
         self.links.timeouts
@@ -152,7 +149,6 @@ impl<D: Disk> Shard<D> {
         self.mark_node_down(node, now);
     }
 
-    #[doc(hidden)]
     pub fn lost(&mut self, node: BrokerId, now: Now) {
         self.on_connection_lost(node, now);
     }

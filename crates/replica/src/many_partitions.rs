@@ -33,14 +33,12 @@ const BUDGETS_PER_CHECKPOINT: usize = 6;
 
 impl<D: Disk> Shard<D> {
     /// Lets write-behind use up to `total` bytes of memory if there are many replicas.
-    #[doc(hidden)]
     pub fn allow_write_behind(&mut self, total: usize) {
         self.buffer_limits.total = total;
     }
 
     /// Gives each partition its directory with its first record. With several log directories, that
     /// is when it is placed, and clients may ask where it is.
-    #[doc(hidden)]
     pub fn create_directories_at_once(&mut self) {
         self.buffer_limits.defers_files = false;
     }
@@ -50,7 +48,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Changes the budget for each replica. The simulator has few partitions.
-    #[doc(hidden)]
     pub fn set_buffer_per_replica(&mut self, bytes: usize) {
         self.buffer_limits.per_replica = bytes;
     }

@@ -80,7 +80,6 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    #[doc(hidden)]
     pub fn know(&mut self, group: GroupId, locations: &[(ReplicaId, BrokerId)]) {
         self.add_peers(group, locations);
     }
@@ -119,7 +118,6 @@ impl<D: Disk> Shard<D> {
         Some((group, replica.spec.replica))
     }
 
-    #[doc(hidden)]
     pub fn held(&self, partition: TopicPartition) -> Option<(GroupId, ReplicaId)> {
         self.local_replica(partition)
     }
@@ -147,7 +145,6 @@ impl<D: Disk> Shard<D> {
         self.by_partition.get(&partition).is_some()
     }
 
-    #[doc(hidden)]
     pub fn holds(&self, partition: TopicPartition) -> bool {
         self.has_replica(partition)
     }
@@ -162,7 +159,6 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    #[doc(hidden)]
     pub fn observe(&mut self, group: GroupId, observers: &[ReplicaId]) {
         self.set_observers(group, observers);
     }

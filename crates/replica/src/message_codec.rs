@@ -79,7 +79,6 @@ impl PeerMessage {
     ///
     /// # Errors
     /// As [`Self::decode`].
-    #[doc(hidden)]
     pub fn decode_slice(
         mut rest: &[u8],
         mut body: Bytes,

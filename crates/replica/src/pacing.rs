@@ -65,14 +65,12 @@ impl Pacing {
 impl<D: Disk> Shard<D> {
     /// Makes the replicas that are configured from now on send every message that those of release
     /// 0.4.0 do. The simulator uses this for clusters of mixed releases.
-    #[doc(hidden)]
     pub fn replicate_eagerly(&mut self) {
         self.pacing.is_eager = true;
     }
 
     /// Declares that this node sends no consumer to a follower. A partition with steady appends then
     /// leaves its commit index to the next one, and its followers can learn of a commit 210 ms late.
-    #[doc(hidden)]
     pub fn serve_only_from_leaders(&mut self) {
         self.pacing.awaits_appends = true;
     }

@@ -35,7 +35,6 @@ const REFUSAL_CHECKS: u8 = 5;
 const REFUSALS_MAX: usize = 50_000;
 
 /// The producer states of a shard, for metrics and logs.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProducerTotals {
     /// The states at the last check, and those that leaders have added since.
@@ -134,7 +133,6 @@ impl ProducerLimit {
 impl<D: Disk> Shard<D> {
     /// Counts the producer states, and evicts some if there are too many. Returns the time until
     /// the next call, which grows with the partitions so that an idle node stays idle.
-    #[doc(hidden)]
     pub fn limit_producers(&mut self, now: Tick) -> Duration {
         let (limit, thresholds) = (&mut self.producer_limit, self.disk.thresholds());
         let partitions = self.replicas.len();
@@ -172,7 +170,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// The counts of producer states.
-    #[doc(hidden)]
     #[must_use]
     pub fn producer_totals(&self) -> ProducerTotals {
         self.producer_limit.totals

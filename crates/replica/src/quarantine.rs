@@ -24,7 +24,6 @@ pub enum Conflicts {
     Keep,
 }
 
-#[doc(hidden)]
 impl<D: Disk> Shard<D> {
     /// Sets what the replicas do from now on.
     pub fn set_conflicts(&mut self, conflicts: Conflicts) {

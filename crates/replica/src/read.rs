@@ -239,7 +239,6 @@ impl<D: Disk> Shard<D> {
     ///
     /// # Errors
     /// The partition is not led here.
-    #[doc(hidden)]
     pub fn synced_marks(&self, group: GroupId) -> Result<Marks, AccessError> {
         Ok(self.leader(group, None)?.synced_marks())
     }

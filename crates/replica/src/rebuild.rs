@@ -11,7 +11,6 @@ use crate::{Effect, Shard};
 
 impl<D: Disk> Shard<D> {
     /// The job that checks the derived files of a replica's first segment at or after `from`.
-    #[doc(hidden)]
     #[must_use]
     pub fn check_derived_files(&self, group: GroupId, from: Offset) -> Option<DerivedFileCheck<D>> {
         self.replicas.get(&group)?.log.check_derived_files(from)

@@ -74,7 +74,6 @@ struct Unopened {
 
 impl<D: Disk> Shard<D> {
     /// Prepares a search for a partition's records outside the replica `open`.
-    #[doc(hidden)]
     #[must_use]
     pub fn remains(
         &self,

@@ -64,7 +64,6 @@ impl<D: Disk> Shard<D> {
     /// Notes that the partition has another replica on this node than the one on its disk. If the
     /// node is starting, the other one may be missing from the disk too. So it will be held, although
     /// it is added only after the removal of the present one.
-    #[doc(hidden)]
     pub fn hold_successor(&mut self, partition: TopicPartition) {
         if self.holds.is_starting() {
             self.holds.successors.insert(partition);
@@ -72,7 +71,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// The partitions whose next replica on this node will be held.
-    #[doc(hidden)]
     #[must_use]
     pub fn held_successors(&self) -> &BTreeSet<TopicPartition> {
         &self.holds.successors
@@ -80,7 +78,6 @@ impl<D: Disk> Shard<D> {
 
     /// Treats a replica's unclean election as one from before this start. If the replica has won it,
     /// it leads only once it is released.
-    #[doc(hidden)]
     pub fn backdate_election(&mut self, group: GroupId) {
         if let Some(replica) = self.replicas.get_mut(&group) {
             replica.was_elected_before_start = true;
@@ -162,7 +159,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Calls `read` while the replica can be read to its end, beyond what it knows to be committed.
-    #[doc(hidden)]
     pub fn with_whole_log<T>(&mut self, group: GroupId, read: impl FnOnce(&mut Self) -> T) -> T {
         let committed = (self.replicas.get(&group)).map(|replica| replica.high_watermark);
         self.assume_committed(group);
@@ -174,7 +170,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// The leader epoch of the record at this offset, also if compaction has removed the record.
-    #[doc(hidden)]
     #[must_use]
     pub fn epoch_of_record(&self, group: GroupId, offset: Offset) -> Option<LeaderEpoch> {
         self.replicas.get(&group)?.log.epochs().at(offset)

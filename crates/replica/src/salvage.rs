@@ -159,13 +159,11 @@ impl<D: Disk> Shard<D> {
     }
 
     /// The next job for the shell, which passes its result to [`Self::salvaged`].
-    #[doc(hidden)]
     pub fn take_salvage_job(&mut self) -> Option<SalvageJob<D>> {
         self.salvage_jobs.pop()
     }
 
     /// Whether a replica is about to lead with what it salvages.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_salvaging(&self, group: GroupId) -> bool {
         self.replicas.get(&group).is_some_and(|replica| {
@@ -178,7 +176,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Handles a completed [`SalvageJob`].
-    #[doc(hidden)]
     pub fn salvaged(&mut self, Salvaged { group, dir, result }: Salvaged) {
         if let Some(replica) = self.replicas.get_mut(&group) {
             replica.salvage = SalvageStep::Due(self.latest.tick.after_ms(RETRY_MS));

@@ -163,7 +163,6 @@ impl<D: Disk> Shard<D> {
 
     /// As [`Self::take_effects`]. The next effects go into `spare`, which is the emptied result of
     /// an earlier call, so that a turn needs no allocation for them.
-    #[doc(hidden)]
     #[must_use]
     pub fn exchange_effects(&mut self, mut spare: Vec<Effect<D>>) -> Vec<Effect<D>> {
         debug_assert!(spare.is_empty(), "no effect is performed twice");
@@ -411,13 +410,11 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Makes a waiting fetch count the partitions of a watch as its own.
-    #[doc(hidden)]
     pub fn attach_watch(&mut self, waiter: WaiterId, watch: WatchId) {
         self.waiters.attach(waiter, watch);
     }
 
     /// The idle partitions of readers.
-    #[doc(hidden)]
     pub fn watches(&mut self) -> &mut Watches {
         &mut self.waiters.watches
     }

@@ -5,13 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_log::GroupId;
 
 /// Identifies the idle partitions of one reader.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WatchId(u64);
 
 /// The watches of a shard. A partition leaves a watch with its first change, so a reader that has
 /// gone away costs later appends nothing.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Watches {
     last_id: u64,

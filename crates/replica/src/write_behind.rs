@@ -91,7 +91,6 @@ pub struct RangesWritten {
 impl<D: Disk> RangeWriteJob<D> {
     /// Whether the job belongs to write caching. Producers then wait for it, so it should not run
     /// behind other jobs, which may wait for the device.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_caching(&self) -> bool {
         self.cache.is_some()
@@ -235,7 +234,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// As [`Self::ranges_written`]. Write caching needs the time for its limits.
-    #[doc(hidden)]
     pub fn ranges_written_at(&mut self, done: RangesWritten, now: Now) {
         self.latest = now;
         self.ranges_written(done);

@@ -52,7 +52,6 @@ pub fn elect_damaged_replica(seed: u64, replicas: u64) -> Outcome {
 
 /// The only surviving replica is marked as corrupt. Elections repeat while its node waits to remove
 /// it, before the salvage.
-#[doc(hidden)]
 #[must_use]
 pub fn elect_corrupt_replica(seed: u64) -> Outcome {
     run_scenario(seed, QUORUM_WAIT_MS, ROLES.into(), 3, |world| {

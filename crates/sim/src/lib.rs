@@ -53,9 +53,7 @@ mod world;
 mod write_caching;
 
 pub use balancing::{Model, Thread, check_balancer};
-#[doc(hidden)]
 pub use busy::keep_busy_leaders;
-#[doc(hidden)]
 pub use drill::{
     DrillOutcome, Histories, LearnerCase, Trimmed, lose_sole_voter_and_grant,
     recover_beside_follower_of_restored, recover_restored_and_intact, restart_reverted_nodes,
@@ -63,20 +61,15 @@ pub use drill::{
     return_folders_with_cached_record, return_with_reused_replica_id, revert_beside_learner,
     revert_unsaved_sole_voter, run_drill,
 };
-#[doc(hidden)]
 pub use election_scenarios::{elect_corrupt_replica, elect_damaged_replica, elect_stale_replica};
 pub use late_assignment::commit_assignment_late;
 pub use mirror::{MirrorOutcome, mirror_and_promote};
-#[doc(hidden)]
 pub use power_loss::PowerLossSituations;
 pub use power_loss::{PowerLoss, PowerLossOutcome, Progress, power_loss};
-#[doc(hidden)]
 pub use races::{Race, run_race};
 pub use random::Random;
-#[doc(hidden)]
 pub use replacement::replace_idle_follower;
 pub use replacement::replace_replicas;
-#[doc(hidden)]
 pub use reverts::{
     elect_learner_of_restored_voter, give_up_after_blackout, give_up_beside_learner,
     give_up_partner, restore_beside_failing_voter, restore_beside_learner, restore_sole_controller,
@@ -86,11 +79,9 @@ pub use reverts::{
     restore_to_before_registration, return_from_blackout,
 };
 pub use run::{Outcome, Plan, run};
-#[doc(hidden)]
 pub use run::{run_eagerly, run_with_follower_reads};
 pub use single_node::play_anomaly;
 pub use trace::Trace;
 pub use violation::Violation;
 pub use workload::Workload;
-#[doc(hidden)]
 pub use write_caching::{CachingOutcome, run_with_write_caching};

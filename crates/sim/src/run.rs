@@ -81,7 +81,6 @@ pub fn run(plan: Plan) -> Outcome {
 
 /// Runs a seed like [`run`], but always on nodes that announce each commit within 10 ms, as they do
 /// for consumers that read from followers.
-#[doc(hidden)]
 #[must_use]
 pub fn run_with_follower_reads(plan: Plan) -> Outcome {
     run_with_pacing(plan, false, false)
@@ -94,7 +93,6 @@ pub(crate) fn serves_only_from_leaders(seed: u64) -> bool {
 
 /// Runs a seed in which all nodes send the messages of release 0.4.0. Each message takes random
 /// numbers, so only this repeats the runs in which the seeds of tests have found their bugs.
-#[doc(hidden)]
 #[must_use]
 pub fn run_eagerly(plan: Plan) -> Outcome {
     run_with_pacing(plan, true, false)

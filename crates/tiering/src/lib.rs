@@ -6,7 +6,6 @@
 mod garbage;
 mod list;
 pub mod names;
-mod released;
 mod removal;
 mod uploader;
 

@@ -65,7 +65,6 @@ impl Allowed {
         unused.map(|entry| entry.line.as_str())
     }
 
-    #[doc(hidden)]
     pub fn unneeded(&self) -> impl Iterator<Item = &str> {
         self.unused()
     }

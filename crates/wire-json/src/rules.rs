@@ -117,7 +117,6 @@ impl<'a> Normalizer<'a> {
         self.value(api, value)
     }
 
-    #[doc(hidden)]
     pub fn answer(&mut self, step: &str, api: &str, value: Value) -> Value {
         self.normalize(step, api, value)
     }
@@ -247,7 +246,3 @@ fn keyed(name: &str, elements: Vec<Value>) -> Value {
     }
     Value::Object(map)
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::Normalizer as Normal;

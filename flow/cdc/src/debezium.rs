@@ -104,19 +104,16 @@ impl Schema {
     }
 
     /// Returns the schema of the items of this array, or of the values of this map.
-    #[doc(hidden)]
     pub fn element(&self) -> Option<&Self> {
         self.items.as_deref().or(self.values.as_deref())
     }
 
     /// Whether its values are decimals, with a fixed or a variable scale.
-    #[doc(hidden)]
     pub fn is_decimal(&self) -> bool {
         self.name.as_ref().is_some_and(|it| it.ends_with("Decimal"))
     }
 
     /// Whether its values are not what they mean, as the number of a date is not.
-    #[doc(hidden)]
     pub fn is_encoded(&self) -> bool {
         let name = self.name.as_deref().unwrap_or_default();
         self.r#type == "bytes" || (!name.is_empty() && self.r#type != "string")

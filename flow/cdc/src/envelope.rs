@@ -17,7 +17,6 @@ pub const TYPES: &str = "thalweg.types";
 /// The header in which they give a tombstone the names of its [`Source`].
 pub const TOMBSTONE_SOURCE: &str = "thalweg.source";
 /// The header with which they mark a record whose key can also be that of another table's row.
-#[doc(hidden)]
 pub const SHARED_KEY: &str = "thalweg.shared-key";
 
 /// The member `op`.

@@ -5,7 +5,6 @@
 
 mod column_type;
 pub mod debezium;
-#[doc(hidden)]
 pub mod envelope;
 mod value;
 

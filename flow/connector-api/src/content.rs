@@ -78,7 +78,6 @@ impl Compression {
     }
 
     /// The format in `Content-Encoding`. Fails if it is one that cannot be decoded.
-    #[doc(hidden)]
     pub fn of_headers(headers: &HeaderMap) -> Result<Option<Self>, String> {
         let mut found = None;
         for value in headers.get_all(CONTENT_ENCODING) {

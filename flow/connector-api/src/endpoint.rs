@@ -41,7 +41,6 @@ impl Context {
     }
 
     /// Refuses to copy the connector's topic into itself.
-    #[doc(hidden)]
     pub fn refuse_loop(&self, topic: &str, id: &str) -> Result<(), String> {
         if topic == self.topic && id == self.topic_id {
             return Err(format!(
@@ -51,7 +50,6 @@ impl Context {
         Ok(())
     }
 
-    #[doc(hidden)]
     pub fn resolve(&self, text: &Text) -> Result<String, String> {
         self.secrets.substitute(&text.0)
     }

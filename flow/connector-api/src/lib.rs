@@ -11,7 +11,6 @@ pub mod drivers;
 mod endpoint;
 mod error;
 pub mod http;
-#[doc(hidden)]
 pub mod http_server;
 pub mod lines;
 mod record;

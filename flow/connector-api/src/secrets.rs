@@ -39,7 +39,6 @@ impl Secrets {
     }
 
     /// Takes the values that `names` have for a job.
-    #[doc(hidden)]
     pub fn of_job<'a>(
         job: &str,
         names: impl IntoIterator<Item = &'a str>,
@@ -83,7 +82,6 @@ impl Secrets {
     }
 
     /// Replaces the references in the value of `key`, each escaped for its place.
-    #[doc(hidden)]
     pub fn substitute_in(&self, key: &str, text: &str) -> Result<String, String> {
         // In a connector file, a `${{` that starts no reference is an error.
         let mut rest = text;
@@ -114,7 +112,6 @@ impl Secrets {
     }
 
     /// Hides the secrets in the error of a job.
-    #[doc(hidden)]
     pub fn redact_error(&self, error: flow_state::Error) -> flow_state::Error {
         use flow_state::Error::{Failed, Interrupted, Row};
         match error {

@@ -20,7 +20,6 @@ pub struct Batching {
 
 impl Batching {
     /// Writes without waiting for more.
-    #[doc(hidden)]
     pub fn at_once(records_max: usize) -> Self {
         Self {
             records_max,
@@ -62,7 +61,6 @@ pub trait Ownership {
 }
 
 /// What a tombstone stands for in a topic of change events.
-#[doc(hidden)]
 pub enum Tombstone {
     /// This event, which compaction may have removed.
     Deletion(Record),
@@ -75,7 +73,6 @@ pub enum Tombstone {
 }
 
 /// What a record does to the row of its key.
-#[doc(hidden)]
 pub enum Effect {
     /// It writes the row, in the table that these bytes name for [`Deletions::deletion`].
     Writes(Vec<u8>),
@@ -86,7 +83,6 @@ pub enum Effect {
 }
 
 /// How a sink reads deletions. The defaults suit one that applies each tombstone as it is.
-#[doc(hidden)]
 pub trait Deletions {
     /// Whether a record shows that its topic is one whose tombstones delete rows.
     fn is_change(&self, _record: &Record) -> bool {
@@ -138,7 +134,6 @@ pub trait Writer {
     fn fence_with(&mut self, _ownership: Rc<dyn Ownership>) {}
 
     /// Returns how the sink reads deletions, if it applies any.
-    #[doc(hidden)]
     fn deletions(&self) -> Option<Box<dyn Deletions>> {
         None
     }

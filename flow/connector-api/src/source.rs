@@ -35,19 +35,16 @@ pub trait Source: Endpoint {
     async fn read(&self, context: &Context, positions: Positions, output: &Output) -> Result<()>;
 
     /// Whether the source also writes topics whose names are that of its topic, a dot and a table.
-    #[doc(hidden)]
     fn has_topic_per_table(&self) -> bool {
         false
     }
 
     /// Whether its topics hold the rows of tables. It then [prepares](Host::keep) each of them.
-    #[doc(hidden)]
     fn captures_tables(&self) -> bool {
         false
     }
 
     /// Reads as [`Self::read`] does, with the services of a job. The runtime calls this method.
-    #[doc(hidden)]
     async fn read_in(
         &self,
         _host: &dyn Host,
@@ -97,7 +94,6 @@ pub struct Chunk {
 }
 
 impl Chunk {
-    #[doc(hidden)]
     pub fn new(origin: impl Into<String>, records: Vec<Record>) -> Self {
         Self {
             origin: origin.into(),
@@ -107,7 +103,6 @@ impl Chunk {
     }
 
     /// One record with `value`, or else `input` as a bad record.
-    #[doc(hidden)]
     pub fn single(origin: String, input: &[u8], value: Result<Vec<u8>, String>) -> Self {
         let mut chunk = Self::new(origin, Vec::new());
         match value {
@@ -117,14 +112,12 @@ impl Chunk {
         chunk
     }
 
-    #[doc(hidden)]
     pub fn at(mut self, name: impl Into<String>, position: impl Serialize) -> Self {
         let value = serde_json::to_value(position).expect("positions have string keys only");
         self.positions.push((name.into(), Some(value)));
         self
     }
 
-    #[doc(hidden)]
     pub fn then(mut self, acknowledge: impl FnOnce(Option<String>) + 'static) -> Self {
         self.acknowledge = Some(Box::new(acknowledge));
         self
@@ -177,13 +170,11 @@ pub fn queue() -> (Output, Input) {
 
 impl Output {
     /// Waits for room in the queue.
-    #[doc(hidden)]
     pub async fn send(&self, chunk: Chunk) {
         self.send_attached(chunk, Attachment::default()).await;
     }
 
     /// Sends a chunk with its topics and its state.
-    #[doc(hidden)]
     pub async fn send_attached(&self, chunk: Chunk, attachment: Attachment) {
         let bad = chunk.bad.iter().map(|(record, _)| record);
         let bytes: usize = chunk.records.iter().chain(bad).map(Record::bytes).sum();
@@ -195,18 +186,15 @@ impl Output {
         let _ = self.chunks.send(((chunk, attachment), room));
     }
 
-    #[doc(hidden)]
     pub fn set_connected(&self) {
         self.progress.send_modify(|state| state.is_connected = true);
     }
 
     /// Says whether the chunks so far lack rows that a snapshot has yet to send.
-    #[doc(hidden)]
     pub fn set_in_snapshot(&self, is_in_snapshot: bool) {
         self.is_in_snapshot.send_replace(is_in_snapshot);
     }
 
-    #[doc(hidden)]
     pub fn set_lag(&self, lag: u64) {
         self.progress.send_modify(|state| state.lag = lag);
     }
@@ -219,13 +207,11 @@ impl Input {
     }
 
     /// Waits for a chunk and its attachment. Cancel safe.
-    #[doc(hidden)]
     pub async fn next_attached(&mut self) -> Option<(Chunk, Attachment)> {
         self.chunks.recv().await.map(|(chunk, _)| chunk)
     }
 
     /// Whether the chunks so far lack rows that a snapshot has yet to send.
-    #[doc(hidden)]
     pub fn is_in_snapshot(&self) -> bool {
         *self.is_in_snapshot.borrow()
     }
@@ -241,7 +227,6 @@ impl Input {
     }
 
     /// Returns the chunks that wait, with their attachments.
-    #[doc(hidden)]
     pub fn drain_attached(&mut self) -> impl Iterator<Item = (Chunk, Attachment)> {
         std::iter::from_fn(|| self.chunks.try_recv().ok()).map(|(chunk, _)| chunk)
     }

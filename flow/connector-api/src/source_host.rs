@@ -24,35 +24,29 @@ pub trait Host {
     async fn history(&self, topic: &str) -> Result<Box<dyn History>>;
 
     /// Makes a topic of captured tables keep these records, and creates it if it is missing.
-    #[doc(hidden)]
     async fn keep(&self, _topic: &str, _records: Needed) -> Result<()> {
         Ok(())
     }
 
     /// Stores the definition of the one table in a topic, or that it has no such table. Returns
     /// whether the brokers have taken it.
-    #[doc(hidden)]
     async fn describe(&self, _topic: &str, _table: Option<CapturedTable>) -> bool {
         true
     }
 
     /// Tells the readers of the source's other topics that those get no further changes.
-    #[doc(hidden)]
     async fn retire_all_but(&self, _topics: Vec<String>) {}
 
     /// Whether the compaction that [`Self::keep`] has set up may have removed records of a topic.
-    #[doc(hidden)]
     async fn has_compacted(&self, _topic: &str) -> Result<bool> {
         Ok(false)
     }
 }
 
 /// The header with [`CapturedTable::source_types`], where the brokers store no definitions.
-#[doc(hidden)]
 pub const SOURCE_TYPES_HEADER: &str = "thalweg.source-types";
 
 /// A table as its database defines it.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 pub struct CapturedTable {
@@ -67,7 +61,6 @@ pub struct CapturedTable {
 }
 
 /// The records that the readers of a captured topic need, from fewer to more.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Needed {
     /// The table is not known to have a key. A new topic keeps all, and another stays as it is.

@@ -204,7 +204,6 @@ impl Functions {
     }
 
     /// Returns the name of each function, with a digest of its source code.
-    #[doc(hidden)]
     pub fn digests(&self) -> impl Iterator<Item = (String, u64)> {
         self.0.iter().map(|it| (it.name.clone(), it.digest))
     }

@@ -215,7 +215,6 @@ impl Dataflow {
     }
 
     /// The table of each state, with the other services whose queries read it.
-    #[doc(hidden)]
     pub fn state_readers(&self) -> Vec<(String, Vec<usize>)> {
         let readers = |(index, state): (usize, &State)| {
             let reads = |at: &usize| self.services[*at].visible.iter().any(|it| it.1 == index);
@@ -231,7 +230,6 @@ impl Dataflow {
     }
 
     /// As [`Self::plan`], for a job whose state topics start with this prefix.
-    #[doc(hidden)]
     pub fn plan_with(&self, state_prefix: &str) -> Plan {
         let mut plan = Plan::new(Settings::new(Zone::UTC));
         let mut add = |operator, inputs| {

@@ -11,22 +11,16 @@ mod operators;
 mod segment;
 mod services;
 mod state;
-#[doc(hidden)]
 pub mod stored_rows;
-#[doc(hidden)]
 pub mod stored_watermarks;
 mod watermarks;
 
-#[doc(hidden)]
 pub use crew::Crew;
 pub use engine::{Engine, EngineError, OperatorStats};
-#[doc(hidden)]
 pub use engine::{InputState, Prepared};
 pub use operators::lookup::{LookupTable, Matches};
-#[doc(hidden)]
 pub use segment::{CHUNK_ROWS, Encoded, Encoder};
 pub use services::{Progress, Services, Table};
-#[doc(hidden)]
 pub use state::key_prefix;
 pub use state::{Changes, EmptyStore, Store, StoreError};
 pub use watermarks::Activity;

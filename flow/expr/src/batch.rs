@@ -30,7 +30,6 @@ pub trait BatchFunction: Send + Sync {
     fn is_deterministic(&self) -> bool;
 
     /// Returns it as an aggregate function, if it is one.
-    #[doc(hidden)]
     fn into_aggregate(self: Arc<Self>) -> Option<SharedFunction> {
         None
     }
@@ -167,7 +166,6 @@ impl Expr {
     }
 
     /// Whether its value depends on the watermark.
-    #[doc(hidden)]
     pub fn reads_watermark(&self) -> bool {
         matches!(&self.kind, ExprKind::Call(function, _) if function.name == WATERMARK)
             || self.children().iter().any(Self::reads_watermark)
@@ -175,7 +173,6 @@ impl Expr {
 
     /// Whether its value depends neither on other rows nor on the watermark, so that any thread can
     /// compute it at any time.
-    #[doc(hidden)]
     pub fn is_isolated(&self) -> bool {
         let is_tied = |function: &Function| {
             function.batched.is_some()

@@ -57,7 +57,6 @@ impl Function {
     }
 
     /// Whether it is PostgreSQL's variant of Flink's function of that name.
-    #[doc(hidden)]
     pub fn is_standard(&self) -> bool {
         self.parameters == " STANDARD"
     }
@@ -85,7 +84,6 @@ pub struct Context {
     /// The session time zone.
     pub zone: Zone,
     /// Whether any decimal has [lost digits](flow_model::exact::has_lost_digits) that PostgreSQL keeps.
-    #[doc(hidden)]
     pub has_lost_digits: bool,
     pub(crate) random: fastrand::Rng,
     pub(crate) recent_times: RecentTimes,

@@ -14,7 +14,6 @@ mod text_form;
 mod user_aggregate;
 
 pub use batch::{BatchFunction, BatchResult, BatchRow, VOLATILE_UDF, call_batched};
-#[doc(hidden)]
 pub use cast::resize;
 pub use cast::{cast, legacy_cast};
 pub use coercion::{assign, common_type};
@@ -23,9 +22,7 @@ pub use expr::{Context, Expr, ExprKind, Function};
 pub use functions::{
     call, call_external, function_names, guarded, standard, stream_function_names,
 };
-#[doc(hidden)]
 pub use functions::{clock, dialect, numeric, source_types};
-#[doc(hidden)]
 pub use user_aggregate::aggregate_arguments;
 
 type Result<T, E = String> = std::result::Result<T, E>;

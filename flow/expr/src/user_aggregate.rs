@@ -34,7 +34,6 @@ pub fn aggregate_arguments(
 
 impl Expr {
     /// The function whose [arguments](aggregate_arguments) it computes.
-    #[doc(hidden)]
     pub fn aggregate_function(&self) -> Option<&SharedFunction> {
         let ExprKind::Call(function, args) = &self.kind else {
             return None;

@@ -4,9 +4,7 @@
 mod avro;
 mod avro_header;
 mod binlog_json;
-#[doc(hidden)]
 pub mod change_event;
-#[doc(hidden)]
 pub mod columnar;
 mod columns;
 mod confluent;
@@ -27,7 +25,6 @@ use std::sync::Arc;
 
 pub use avro_header::AvroHeader;
 use binlog_json::Tool;
-#[doc(hidden)]
 pub use columns::wrapped;
 pub use columns::{SchemaColumns, schema_columns};
 pub use confluent::{
@@ -215,7 +212,6 @@ impl Format {
     }
 
     /// Reads the schema ids of headers, if the format has schema ids.
-    #[doc(hidden)]
     pub fn header_ids(&self) -> Option<HeaderIds> {
         match &self.syntax {
             Syntax::ConfluentAvro(avro) => Some(avro.header_ids()),
@@ -314,7 +310,6 @@ impl Format {
     }
 
     /// Whether the options or a metadata column provide for the events of several source tables.
-    #[doc(hidden)]
     pub fn expects_several_tables(&self) -> bool {
         matches!(&self.syntax, Syntax::Debezium(settings) if settings.included.is_some()
             || settings.has_origin_column())
@@ -322,7 +317,6 @@ impl Format {
 
     /// Whether `table.include` selects a table. Returns `None` without that option, and if a
     /// metadata column tells the rows of several tables apart.
-    #[doc(hidden)]
     pub fn includes(&self, table: &change_event::SourceTable) -> Option<bool> {
         match &self.syntax {
             Syntax::Debezium(settings) if !settings.has_origin_column() => {
@@ -366,7 +360,6 @@ impl Format {
 
     /// If this is one of Debezium's formats, returns a decoder that reads only the primary key of an
     /// old row.
-    #[doc(hidden)]
     pub fn decoder_of_new_rows(&self, needs: Vec<Need>) -> Option<Decoder> {
         let of_key = |(field, need): (&Field, &Need)| match self.primary_key.contains(&field.name) {
             true => need.clone(),
@@ -379,7 +372,6 @@ impl Format {
     }
 
     /// If this is `json-strict`, returns a decoder into columns with room for this many rows.
-    #[doc(hidden)]
     pub fn column_decoder(&self, needs: Vec<Need>, rows: usize) -> Option<json::ColumnDecoder> {
         match &self.syntax {
             Syntax::StrictJson(json) if !json.has_schema_id => {

@@ -154,7 +154,6 @@ pub fn parse(text: &str, (precision, scale): Shape) -> Option<Option<i128>> {
 }
 
 /// Returns the place after the point of a number's last digit other than zero.
-#[doc(hidden)]
 pub fn last_place(number: &str) -> Option<i64> {
     let unsigned = number.trim().trim_start_matches(['+', '-']);
     let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));

@@ -1,19 +1,13 @@
 //! Flink SQL's types and values, their text forms, and their encoding in state.
 
-#[doc(hidden)]
 pub mod aggregation;
 pub mod codec;
-#[doc(hidden)]
 pub mod column;
 mod data_type;
 pub mod decimal;
-#[doc(hidden)]
 pub mod dialect;
-#[doc(hidden)]
 pub mod exact;
-#[doc(hidden)]
 pub mod infinity;
-#[doc(hidden)]
 pub mod jsonb;
 mod need;
 pub mod number;
@@ -31,7 +25,6 @@ pub use need::Need;
 pub use options::{Options, parse_duration_ms};
 pub use print::{print_row, print_value};
 pub use row::{Changelog, Kind, Row};
-#[doc(hidden)]
 pub use source_type::{SOURCE_TYPE, Scale, SourceType};
 pub use time::Timestamp;
 pub use value::{Value, sort_as_hash_map};

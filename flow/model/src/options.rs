@@ -69,7 +69,6 @@ impl Options {
     }
 
     /// Returns a channel that gets each key which is looked up from now on, and is not set.
-    #[doc(hidden)]
     pub fn report_missing(&mut self) -> mpsc::Receiver<String> {
         let (sender, receiver) = mpsc::channel();
         self.1 = Some(sender);

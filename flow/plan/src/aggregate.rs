@@ -39,7 +39,6 @@ pub enum Reducer {
 
 impl Reducer {
     /// Whether the engine for queries lacks this function.
-    #[doc(hidden)]
     pub fn is_only_in_streams(self) -> bool {
         match self {
             Self::ListAgg
@@ -129,7 +128,6 @@ impl Aggregate {
     /// The call of a function that the user wrote, whose
     /// [arguments](flow_expr::aggregate_arguments) are in `column`. Rewrites take it for
     /// `ARRAY_AGG`, since that also depends on all rows and on their order.
-    #[doc(hidden)]
     pub fn of_user(column: usize, data_type: DataType) -> Self {
         Self {
             scale: USER_SCALE,
@@ -138,19 +136,16 @@ impl Aggregate {
     }
 
     /// Whether it calls a function [that the user wrote](Self::of_user).
-    #[doc(hidden)]
-    pub fn is_of_user(&self) -> bool {
+    pub(crate) fn is_of_user(&self) -> bool {
         self.scale == USER_SCALE
     }
 
     /// Whether it is a variance that gives only the text of its [spread](flow_model::exact::spread).
-    #[doc(hidden)]
     pub fn is_spread(&self) -> bool {
         self.reducer == Reducer::VarPop && self.data_type == DataType::String
     }
 
     /// The name of its function in the text of a plan.
-    #[doc(hidden)]
     pub fn label(&self) -> String {
         if self.is_of_user() {
             "UserAggregate".to_owned()
@@ -162,7 +157,6 @@ impl Aggregate {
 
 impl Plan {
     /// The function that the user wrote for a call of the node `index`, if it is such a call.
-    #[doc(hidden)]
     pub fn user_aggregate(&self, index: usize, call: &Aggregate) -> Option<SharedFunction> {
         let mut column = *call.arguments.first().filter(|_| call.is_of_user())?;
         let mut node = &self.nodes[index];
@@ -181,7 +175,6 @@ impl Plan {
 
 impl Operator {
     /// Whether it calls an aggregate function that the user wrote.
-    #[doc(hidden)]
     pub fn has_user_aggregate(&self) -> bool {
         let Self::Keyed { logic, .. } = self else {
             return false;

@@ -178,7 +178,6 @@ struct Pass<'a> {
 impl Plan {
     /// Returns the fingerprint of each node. `sources` identifies each source, or has `None` for
     /// one that has given no rows yet. `code` identifies the code of a function that the user wrote.
-    #[doc(hidden)]
     pub fn fingerprints(
         &self,
         sources: &[Option<String>],

@@ -96,7 +96,6 @@ impl Plan {
 
     /// Identifies each column of a node that says nothing about its row, because all branches
     /// compute it in the same way from only constants, the clock, chance and an event's metadata.
-    #[doc(hidden)]
     pub fn incidental_columns(&self, index: usize) -> Vec<Option<u64>> {
         let mut all: Vec<Vec<Option<u64>>> = Vec::new();
         for node in &self.nodes[..=index] {
@@ -133,7 +132,6 @@ impl Plan {
     }
 
     /// The columns in which a retraction from this node may differ from its row.
-    #[doc(hidden)]
     pub fn volatile_columns(&self, index: usize) -> BTreeSet<usize> {
         let mut all: Vec<BTreeSet<usize>> = Vec::new();
         for node in &self.nodes[..=index] {

@@ -16,7 +16,6 @@ pub struct LateFiring {
 impl Settings {
     /// Returns how group windows fire late, if they do. As in Flink, the lateness has no effect
     /// otherwise, and its default is the time to live.
-    #[doc(hidden)]
     pub fn late_firing(&self) -> Option<LateFiring> {
         let get = |name: &str| self.all.get(&format!("table.exec.emit.{name}"));
         let duration = |name| parse_duration_ms(get(name)?).ok();

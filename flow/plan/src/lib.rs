@@ -20,7 +20,6 @@ mod old_rows;
 mod pattern;
 mod prune;
 mod rank_limit;
-mod released;
 mod repeated_keys;
 mod replay;
 mod source_ids;
@@ -32,20 +31,16 @@ use std::collections::BTreeMap;
 pub use aggregate::{AGGREGATES, Aggregate, Reducer};
 pub use describe::StateDescription;
 pub use event_time::Ties;
-#[doc(hidden)]
 pub use fingerprint::{Fingerprint, digest};
 use flow_model::Zone;
 pub use identity::Identity;
-#[doc(hidden)]
 pub use late_firing::LateFiring;
-#[doc(hidden)]
 pub use lookup_retry::Retry;
 pub use node::{
     Attribute, Clock, Frame, Join, JoinKind, Keyed, Lookup, MergedWindows, Node, OldRows, Operator,
     Rank, Role, Service, SortKey, SortedOver, Time, UnknownRows, WindowShape, Windows,
 };
 pub use pattern::{Pattern, Quantifier, Reference, Skip, Summary, Variable};
-pub use released::stores_rows_by_default;
 pub use replay::{Derivation, ReleaseTime, WindowedInput};
 pub use table::{Column, Position, Sink, Source, Table};
 
@@ -84,7 +79,6 @@ impl Plan {
 
     /// Turns the operators of a script, as the planner made them, into those that run.
     /// `stores_rows` says whether a sink keeps what it gets, and so needs complete retractions.
-    #[doc(hidden)]
     pub fn optimize_for(&mut self, stores_rows: &dyn Fn(&Table) -> bool) {
         let mut earlier = self.clone();
         self.rewrite(true, stores_rows);
@@ -138,7 +132,6 @@ impl Plan {
     }
 
     /// Whether the plan has a join in which one row can have any number of matches.
-    #[doc(hidden)]
     pub fn has_join(&self) -> bool {
         self.nodes.iter().any(|node| match &node.operator {
             Operator::Keyed { logic, .. } => {

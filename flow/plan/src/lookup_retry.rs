@@ -16,14 +16,12 @@ pub struct Retry {
 
 impl Lookup {
     /// Makes it look missing keys up again.
-    #[doc(hidden)]
     pub fn set_retry(&mut self, retry: Retry) {
         self.table.options.set(DELAY, retry.delay_ms.to_string());
         self.table.options.set(COUNT, retry.count.to_string());
     }
 
     /// Returns how it looks missing keys up again, if it does.
-    #[doc(hidden)]
     pub fn retry(&self) -> Option<Retry> {
         Some(Retry {
             delay_ms: self.table.options.get(DELAY)?.parse().ok()?,

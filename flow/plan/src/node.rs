@@ -202,7 +202,6 @@ pub enum Keyed {
 impl Keyed {
     /// Returns the operator that shows each row while the wall clock is in a period. Its key is the
     /// start of that period, in this column, and its end. No real sort is by the wall clock.
-    #[doc(hidden)]
     pub fn during(column: usize) -> Self {
         Self::Sort(
             Some(Time {
@@ -214,7 +213,6 @@ impl Keyed {
     }
 
     /// Whether it is [that operator](Self::during).
-    #[doc(hidden)]
     pub fn is_during(&self) -> bool {
         matches!(self, Self::Sort(Some(time), _) if time.clock == Clock::Processing)
     }
@@ -257,7 +255,6 @@ impl Operator {
     }
 
     /// Whether any of its expressions depends on the watermark of its inputs.
-    #[doc(hidden)]
     pub fn reads_watermark(&self) -> bool {
         match self {
             Self::Project(exprs) => exprs.iter().any(Expr::reads_watermark),

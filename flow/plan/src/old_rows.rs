@@ -244,7 +244,6 @@ impl Plan {
     /// If a [`Keyed::OldRows`] must drop the tombstone of an unknown key, returns the columns that
     /// are NULL in a tombstone. Compaction leaves such tombstones, and Flink skips them. In a result
     /// without a unique key, one would retract another row that has the same few values.
-    #[doc(hidden)]
     pub fn tombstone_columns(&self, index: usize) -> Option<Vec<usize>> {
         let Operator::Keyed {
             keys,

@@ -9,7 +9,6 @@ impl Plan {
     /// Whether each run over the same appended rows writes the same keys to a sink, in whichever
     /// order it reads them. A query that deletes rows does not: a row that has appeared for a
     /// while in one order may never appear in another.
-    #[doc(hidden)]
     pub fn repeats_keys(&self, sink: usize) -> bool {
         let prints = self.fingerprints(&vec![Some(String::new()); self.sources.len()], &|_| 0);
         let (table, last) = (&self.sinks[sink].table, self.node_of_sink(sink));

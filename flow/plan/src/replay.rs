@@ -137,7 +137,6 @@ impl Plan {
     }
 
     /// Returns the index of the node that writes a sink.
-    #[doc(hidden)]
     pub fn node_of_sink(&self, sink: usize) -> usize {
         let is_it = |node: &Node| node.operator == Operator::Sink(sink);
         let found = self.nodes.iter().position(is_it);

@@ -10,7 +10,6 @@ fn setting(source: usize) -> String {
 impl Plan {
     /// Returns a unique id for each source. By default it is the name of the source's table, with
     /// `#2` and so on for further scans of that table.
-    #[doc(hidden)]
     pub fn source_ids(&self) -> Vec<String> {
         let id = |index: usize| {
             let name = &self.sources[index].table.name;
@@ -27,7 +26,6 @@ impl Plan {
     }
 
     /// Gives the sources the ids that an earlier version of the job has used for them.
-    #[doc(hidden)]
     pub fn set_source_ids(&mut self, ids: Vec<String>) {
         for (index, (old, new)) in self.source_ids().into_iter().zip(ids).enumerate() {
             if old != new {
@@ -37,7 +35,6 @@ impl Plan {
     }
 
     /// Returns the part of the plan that feeds these sinks. Its sources and states keep their ids.
-    #[doc(hidden)]
     pub fn restricted_to(&self, sinks: &[usize]) -> Self {
         let mut part = Self {
             sinks: sinks.iter().map(|at| self.sinks[*at].clone()).collect(),

@@ -56,7 +56,6 @@ impl Table {
 
     /// The columns that choose a row's topic or search index, which a deletion needs beside its
     /// key.
-    #[doc(hidden)]
     pub fn routing_columns(&self) -> impl Iterator<Item = usize> {
         let index = self.options.get("index").unwrap_or_default();
         let placeholder = index.split(['{', '|', '}']).nth(1);

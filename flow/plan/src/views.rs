@@ -67,7 +67,6 @@ impl Plan {
     /// Records that the statements of the `exact` sinks have PostgreSQL's semantics, and finds the
     /// views among them. `is_owned` says whether a table has only this job's rows. Call it before
     /// the plan is optimized.
-    #[doc(hidden)]
     pub fn find_views(&mut self, exact: &[usize], is_owned: &dyn Fn(&Table) -> bool) {
         self.settings.all.retain(|key, _| !key.starts_with(FINDING));
         let mut views = exact.to_vec();
@@ -131,13 +130,11 @@ impl Plan {
 
     /// Whether the statement of a sink has PostgreSQL's semantics, and was not planned by release
     /// 0.5.0 or earlier.
-    #[doc(hidden)]
     pub fn is_exact(&self, sink: usize) -> bool {
         self.has_finding(sink, EXACT)
     }
 
     /// Records what [`Self::departs_from_query`] returns. Call it after [`Self::find_views`].
-    #[doc(hidden)]
     pub fn set_departs_from_query(&mut self) {
         self.settings
             .all
@@ -146,13 +143,11 @@ impl Plan {
 
     /// Whether a statement has an expression or a clause to which its rules, those of release 0.5.0,
     /// give another meaning than PostgreSQL.
-    #[doc(hidden)]
     pub fn departs_from_query(&self) -> bool {
         self.settings.all.contains_key(&finding("", DEPARTS))
     }
 
     /// Records what [`Self::has_late_total`] returns. Call it after [`Self::find_views`].
-    #[doc(hidden)]
     pub fn set_has_late_total(&mut self) {
         self.settings
             .all
@@ -161,14 +156,12 @@ impl Plan {
 
     /// Whether a statement with the rules of release 0.5.0 has a total that appears only with the
     /// first row of its input.
-    #[doc(hidden)]
     pub fn has_late_total(&self) -> bool {
         self.settings.all.contains_key(&finding("", LATE_TOTAL))
     }
 
     /// Records the sinks whose statements have PostgreSQL's semantics by the rules of release 0.5.0.
     /// Call it after [`Self::find_views`].
-    #[doc(hidden)]
     pub fn set_earlier_sinks(&mut self, earlier: &[usize]) {
         for sink in earlier {
             // A finding is about a table, which a statement with Flink's semantics may write too.
@@ -184,25 +177,21 @@ impl Plan {
 
     /// Whether a node feeds only [such sinks](Self::set_earlier_sinks), so that a sum which overflows
     /// is an error.
-    #[doc(hidden)]
     pub fn checks_sums(&self, node: usize) -> bool {
         !self.feeding(|sink| !self.has_finding(sink, EARLIER))[node]
     }
 
     /// Whether a sink gets only the net change of each commit.
-    #[doc(hidden)]
     pub fn is_view(&self, sink: usize) -> bool {
         self.has_finding(sink, VIEW)
     }
 
     /// Whether the aggregates of a node are computed as in PostgreSQL.
-    #[doc(hidden)]
     pub fn aggregates_exactly(&self, node: usize) -> bool {
         self.feeding(|sink| self.is_exact(sink))[node]
     }
 
     /// Whether a node has updating results that only views read.
-    #[doc(hidden)]
     pub fn is_in_view(&self, node: usize) -> bool {
         self.nodes[node].updates
             && (0..self.sinks.len()).any(|sink| self.is_view(sink))
@@ -210,7 +199,6 @@ impl Plan {
     }
 
     /// Whether the state of a node can have changes that its consumers have not seen yet.
-    #[doc(hidden)]
     pub fn postpones_changes(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let can_postpone = match &node.operator {
@@ -227,7 +215,6 @@ impl Plan {
     }
 
     /// Returns the columns by which the readers of a sink replace its rows, if there are any.
-    #[doc(hidden)]
     pub fn result_key(&self, sink: usize) -> Option<&[usize]> {
         match self.sinks[sink].changelog {
             flow_model::Changelog::Upsert => Some(&self.sinks[sink].table.primary_key),
@@ -239,7 +226,6 @@ impl Plan {
     }
 
     /// Records the [`flow_model::SourceType`] of a column that the job writes.
-    #[doc(hidden)]
     pub fn set_source_type(&mut self, table: &str, column: &str, text: String) {
         self.settings
             .all
@@ -247,7 +233,6 @@ impl Plan {
     }
 
     /// Returns the columns of a written table that have a source type, each with its text.
-    #[doc(hidden)]
     pub fn source_types(&self, table: &str) -> Vec<(String, String)> {
         let (prefix, settings) = (finding(table, SOURCE_TYPE), self.settings.all.iter());
         settings
@@ -256,13 +241,11 @@ impl Plan {
     }
 
     /// Records the source type with which a column that the job reads was planned.
-    #[doc(hidden)]
     pub fn set_read_type(&mut self, table: &str, column: &str, text: String) {
         self.set_source_type(&finding(table, READ), column, text);
     }
 
     /// Like [`Self::source_types`], for a table that the job reads.
-    #[doc(hidden)]
     pub fn read_types(&self, table: &str) -> Vec<(String, String)> {
         self.source_types(&finding(table, READ))
     }

@@ -28,14 +28,12 @@ pub struct Access {
 
 impl Access {
     /// Lets the clients of the PostgreSQL listener run more than plain queries.
-    #[doc(hidden)]
     pub fn interpret_with(&mut self, interpreter: Arc<dyn Interpreter>) {
         self.interpreter = Some(interpreter);
     }
 
     /// Requires a user that `accounts` signs in. Its account replaces the listener's engine and
     /// interpreter.
-    #[doc(hidden)]
     pub fn require_accounts(&mut self, accounts: Arc<dyn Authenticator>) {
         self.accounts = Some(accounts);
     }

@@ -12,7 +12,6 @@ use crate::{Engine, Interpreter};
 const LOGGED_BYTES_MAX: usize = 300;
 
 /// Checks the passwords of users.
-#[doc(hidden)]
 #[async_trait]
 pub trait Authenticator: Send + Sync {
     /// Returns what runs the statements of this user.
@@ -20,7 +19,6 @@ pub trait Authenticator: Send + Sync {
 }
 
 /// What runs the statements of one user.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct Account {
     /// The engine, whose catalog has the user's tables.
@@ -30,7 +28,6 @@ pub struct Account {
 }
 
 /// Why a login has failed. The cause is only logged.
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 pub enum LoginError {
     /// The name or the password is wrong.

@@ -36,7 +36,6 @@ pub struct TableName {
 
 impl TableName {
     /// Whether a statement that names this schema can mean it.
-    #[doc(hidden)]
     pub fn is_in(&self, schema: &str) -> bool {
         schema == DEFAULT_SCHEMA
             || self.schema == schema
@@ -52,12 +51,10 @@ pub trait Catalog: Send + Sync {
     /// Opens a listed table.
     async fn open(&self, name: &TableName) -> Result<Arc<dyn Table>>;
     /// Returns the catalog for one attempt at a query, unless this one serves them all.
-    #[doc(hidden)]
     fn for_query(self: Arc<Self>) -> Option<Arc<dyn Catalog>> {
         None
     }
     /// Returns the tables that a name in a statement can mean, in order. It will read the first.
-    #[doc(hidden)]
     async fn find(&self, schema: &str, name: &str, may_be_stale: bool) -> Result<Vec<TableName>> {
         let mut tables = self.list(may_be_stale).await?;
         tables.retain(|it| it.name == name && it.is_in(schema));
@@ -65,22 +62,18 @@ pub trait Catalog: Send + Sync {
     }
     /// Returns what a planned query should know of the tables that it has found, such as that a job has
     /// failed. A scan that would need a further notice fails as [outdated](Error::outdated).
-    #[doc(hidden)]
     async fn notices(&self) -> BTreeSet<String> {
         BTreeSet::new()
     }
     /// Returns the [retyped fields](Table::retyped_fields) of the tables that a query has opened.
-    #[doc(hidden)]
     fn retyped_fields(&self) -> Vec<String> {
         Vec::new()
     }
     /// Returns the listed tables that a query defines.
-    #[doc(hidden)]
     async fn views(&self) -> BTreeMap<TableName, ViewText> {
         BTreeMap::new()
     }
     /// Returns the result of `SHOW JOBS`.
-    #[doc(hidden)]
     async fn jobs(&self) -> Result<crate::RecordBatch> {
         Err(Error::new(code::UNSUPPORTED, "this catalog has no jobs"))
     }
@@ -95,7 +88,6 @@ pub trait Table: Send + Sync {
         &[]
     }
     /// Returns the fields of text, such as `geo.alt`, in which scans have found numbers. Their rows are still valid.
-    #[doc(hidden)]
     fn retyped_fields(&self) -> Vec<String> {
         Vec::new()
     }
@@ -105,35 +97,29 @@ pub trait Table: Send + Sync {
     }
     /// Returns the table of the rows inside the records, if this is a topic of Debezium or Kafka
     /// Connect.
-    #[doc(hidden)]
     fn typed(&self) -> Option<Arc<dyn Table>> {
         None
     }
     /// Returns the table with the metadata of its records as further columns, unless it has none or
     /// shows them anyway.
-    #[doc(hidden)]
     fn with_record_columns(&self) -> Option<Arc<dyn Table>> {
         None
     }
     /// Returns the view that it is.
-    #[doc(hidden)]
     fn view(&self) -> Option<&View> {
         None
     }
     /// Returns the type that a column has in its database or its query, if that says more than its own.
-    #[doc(hidden)]
     fn source_type(&self, _column: usize) -> Option<SourceType> {
         None
     }
     /// Whether SQL has declared its types, so that `DECIMAL(38, 18)` may stand for a plain `numeric`.
-    #[doc(hidden)]
     fn has_sql_types(&self) -> bool {
         false
     }
     /// Its current rows, read no faster than they are consumed.
     fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, Result<Rows>>;
     /// As [`Self::scan`], but a table that can decode into columns does so.
-    #[doc(hidden)]
     fn scan_chunks(self: Arc<Self>, scan: Scan) -> BoxStream<'static, Result<Chunk>> {
         self.scan(scan).map_ok(Chunk::Rows).boxed()
     }
@@ -150,12 +136,10 @@ pub struct Scan {
     pub filter: Option<RowFilter>,
     /// Set if only the first of the rows that pass the filter are needed.
     pub top: Option<Top>,
-    #[doc(hidden)]
     pub conditions: Vec<(usize, Condition)>,
 }
 
 /// A part of a [`Predicate`] that holds for all needed rows, in the form of release 0.3.0.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub enum Condition {
     OneOf(Vec<Value>),
@@ -175,8 +159,7 @@ pub struct Top {
 }
 
 impl Scan {
-    #[doc(hidden)]
-    pub fn conditions_on(&self, column: usize) -> impl Iterator<Item = &Condition> {
+    pub(crate) fn conditions_on(&self, column: usize) -> impl Iterator<Item = &Condition> {
         self.conditions
             .iter()
             .filter(move |(on, _)| *on == column)

@@ -148,7 +148,6 @@ impl Engine {
     }
 
     /// Runs a query whose result gets printed, and returns the catalog's notices about its tables.
-    #[doc(hidden)]
     pub async fn query_with_notices(
         &self,
         sql: &str,

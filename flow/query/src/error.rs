@@ -65,7 +65,6 @@ impl Error {
     }
 
     /// The user may not read a table.
-    #[doc(hidden)]
     pub fn denied(cause: impl ToString) -> Self {
         Self::new(code::PRIVILEGE, cause)
     }
@@ -86,25 +85,21 @@ impl Error {
     }
 
     /// A statement is wrong, or has failed.
-    #[doc(hidden)]
     pub fn invalid(cause: impl ToString) -> Self {
         Self::new(code::INVALID, cause)
     }
 
     /// A statement does not exist here.
-    #[doc(hidden)]
     pub fn unsupported(cause: impl ToString) -> Self {
         Self::new(code::UNSUPPORTED, cause)
     }
 
     /// Other writers have kept a statement from its change.
-    #[doc(hidden)]
     pub fn conflict(cause: impl ToString) -> Self {
         Self::new(code::RETRY, cause)
     }
 
     /// Whether the statement's own text is the cause, rather than rights, values or an outage.
-    #[doc(hidden)]
     pub fn is_of_text(&self) -> bool {
         [
             code::UNSUPPORTED,

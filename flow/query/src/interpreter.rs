@@ -12,17 +12,14 @@ use futures::stream::BoxStream;
 use crate::{Error, RecordBatch, Result};
 
 /// The rows of a result.
-#[doc(hidden)]
 pub type Batches = datafusion::execution::SendableRecordBatchStream;
 
 /// Makes a result of batches with this schema.
-#[doc(hidden)]
 pub fn batches(schema: SchemaRef, batches: BoxStream<'static, Result<RecordBatch>>) -> Batches {
     Box::pin(RecordBatchStreamAdapter::new(schema, batches.err_into()))
 }
 
 /// Runs the statements of one session.
-#[doc(hidden)]
 #[async_trait]
 pub trait Interpreter: Send + Sync {
     /// Returns one with the same rights and an empty session.
@@ -38,7 +35,6 @@ pub trait Interpreter: Send + Sync {
 }
 
 /// Messages for the user that arise while the rows of a result are sent.
-#[doc(hidden)]
 #[derive(Clone, Default)]
 pub struct LateNotices(Arc<Mutex<Vec<String>>>);
 
@@ -59,7 +55,6 @@ impl LateNotices {
 }
 
 /// The state of the connection on which a statement runs.
-#[doc(hidden)]
 pub struct Call {
     /// The name of its time zone.
     pub zone: &'static str,
@@ -72,7 +67,6 @@ pub struct Call {
 }
 
 /// What a statement returns.
-#[doc(hidden)]
 pub enum Reply {
     /// Its command tag.
     Completed(String),

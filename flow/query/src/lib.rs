@@ -34,12 +34,10 @@ mod views;
 mod walk;
 
 pub use access::Access;
-#[doc(hidden)]
 pub use accounts::{Account, Authenticator, LoginError};
 pub use catalog::{Catalog, Condition, Rows, Scan, Table, TableName, Top};
 pub use columns::{batch, description, text_batch};
 pub use datafusion::arrow::record_batch::RecordBatch;
-#[doc(hidden)]
 pub use dialect::Postgres;
 pub use engine::{Engine, STACK_BYTES};
 pub use error::{Error, Result};
@@ -47,7 +45,6 @@ pub use output::{Format, Printer, row_text};
 pub use predicate::Predicate;
 pub use row_filter::RowFilter;
 pub use server::{Protocol, serve};
-#[doc(hidden)]
 pub use {
     columns::Chunk,
     dialect::scales::without_padding,

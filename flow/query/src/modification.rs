@@ -22,7 +22,6 @@ use crate::postgres::data_type::{postgres_type, sql_name};
 use crate::{Engine, Error, Result, Rows, columns, expansion, syntax};
 
 /// A parsed `UPDATE` or `DELETE`.
-#[doc(hidden)]
 pub struct Modification {
     /// The schema and the name of the table.
     table: (String, String),

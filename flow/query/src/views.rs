@@ -30,7 +30,6 @@ const DEPTH_MAX: usize = 16;
 const OPERATORS_MAX: usize = 2000;
 
 /// A stored query.
-#[doc(hidden)]
 pub struct View {
     pub query: String,
     /// Its columns when it was created.
@@ -42,7 +41,6 @@ pub struct View {
 }
 
 /// A view that is about to be stored.
-#[doc(hidden)]
 pub struct PlannedView {
     pub view: View,
     /// The schema and the name of each table that it reads.
@@ -50,7 +48,6 @@ pub struct PlannedView {
 }
 
 /// Which statement has defined a table by a query.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ViewKind {
     Plain,
@@ -59,7 +56,6 @@ pub enum ViewKind {
 }
 
 /// How a table is defined by a query.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct ViewText {
     pub kind: ViewKind,
@@ -83,7 +79,6 @@ impl Table for View {
 
 impl Engine {
     /// Checks the query of a new view, whose first columns get these names.
-    #[doc(hidden)]
     pub fn plan_view<'a>(
         &'a self,
         query: &'a str,
@@ -201,7 +196,6 @@ impl Engine {
     }
 
     /// Returns the definition of the table of this name, if a query defines it.
-    #[doc(hidden)]
     pub async fn view_text(&self, name: &str) -> Result<Option<ViewText>> {
         self.catalog.list(false).await?;
         Ok(self

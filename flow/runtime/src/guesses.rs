@@ -39,7 +39,6 @@ fn uses(job: &Job) -> Vec<(Column, Use)> {
 
 impl Job {
     /// Fails if the job sorts or compares such a field.
-    #[doc(hidden)]
     pub fn check_guesses(&self) -> Result<()> {
         let fields = Vec::from_iter(self.plan.sources.iter().flat_map(|it| untyped(&it.table)));
         let mut uses = uses(self).into_iter();

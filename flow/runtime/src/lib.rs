@@ -2,7 +2,6 @@
 //!
 //! This crate is internal to the worker, and its interface can change in any release.
 
-#[doc(hidden)]
 pub mod allocator;
 pub mod catalog;
 pub mod change;
@@ -16,11 +15,9 @@ pub mod job;
 pub mod log;
 mod replicas;
 pub mod result_topics;
-#[doc(hidden)]
 pub mod retention;
 pub mod runner;
 pub mod script;
 pub mod state;
 
-#[doc(hidden)]
 pub use thalweg_smartmodule_host::native::serve as serve_transform_steps;

@@ -24,7 +24,6 @@ fn result_tables(job: &Job) -> impl Iterator<Item = &Table> {
 }
 
 /// Returns the topics in which a job stores its results.
-#[doc(hidden)]
 pub fn names(job: &Job) -> Vec<String> {
     let names = result_tables(job).filter_map(|it| it.options.get("topic"));
     names.map(str::to_owned).collect()
@@ -32,7 +31,6 @@ pub fn names(job: &Job) -> Vec<String> {
 
 /// Keeps a topic that was created for a job's result from passing for an empty table until a worker
 /// starts that job.
-#[doc(hidden)]
 pub async fn announce_if_unused(client: &Arc<Client>, topic: &str, job: &str) -> Result<()> {
     let records = Records::new(Arc::clone(client), 0);
     let ranges = records.extent(topic, OffsetAt::Earliest).await?.ranges;

@@ -12,13 +12,10 @@ pub const DERIVED_KEY: &str = "key.derived";
 /// to the job.
 pub const OWNS_TOPIC: &str = "sink.owns-topic";
 /// The option of a sink whose records say that they are changes, as those of an owned topic do.
-#[doc(hidden)]
 pub const MARKS_CHANGES: &str = "sink.marks-changes";
 /// The schema in which a name is looked up as if it had none.
-#[doc(hidden)]
 pub const DEFAULT_SCHEMA: &str = "public";
 /// The schema in which a topic of Debezium or Kafka Connect has the rows inside its records.
-#[doc(hidden)]
 pub const TYPED_SCHEMA: &str = "typed";
 /// Before a column's name, the option of an Iceberg sink with that column's comment.
 pub const COLUMN_COMMENT: &str = "sink.comment.";
@@ -27,7 +24,6 @@ pub const REPLACES_TABLE: &str = "sink.replaces-table";
 /// The option of a table that shows a topic: each record is one row, also a tombstone.
 pub const ROW_PER_RECORD: &str = "scan.row-per-record";
 /// The option with a JSON array of the fields that are text only because they had no value in a topic's sample.
-#[doc(hidden)]
 pub const UNTYPED_FIELDS: &str = "scan.untyped-fields";
 /// The column for the key of a record.
 pub const KEY_COLUMN: &str = "_key";
@@ -36,7 +32,6 @@ pub(crate) const METADATA_COLUMNS: [&str; 5] =
     ["_value", "_timestamp", "_partition", "_offset", "_headers"];
 
 /// Returns the columns that describe the record of a row, in every table of a topic.
-#[doc(hidden)]
 pub fn record_columns() -> [Column; 4] {
     [
         ("_timestamp", DataType::TimestampLtz(3), "timestamp"),
@@ -96,14 +91,12 @@ pub trait Catalog: Send + Sync {
 
     /// Whether statements that read only its tables keep decimals and source types, and can be
     /// [views](flow_plan::Plan::is_view). Otherwise they are planned as in release 0.5.0.
-    #[doc(hidden)]
     fn has_exact_rules(&self) -> bool {
         false
     }
 
     /// Returns what computes the functions of such statements. Without it, they have only those of
     /// release 0.5.0.
-    #[doc(hidden)]
     fn dialect(&self) -> Option<&'static dyn flow_model::dialect::Dialect> {
         None
     }
@@ -132,7 +125,6 @@ pub fn declaration(table: &Table, watermark: Option<(&str, u32)>) -> String {
 }
 
 /// As [`declaration`], with any `WATERMARK FOR` clause.
-#[doc(hidden)]
 pub fn declaration_with(table: &Table, watermark: Option<String>) -> String {
     let mut elements = Vec::new();
     for column in &table.columns {
@@ -175,7 +167,6 @@ pub fn declaration_with(table: &Table, watermark: Option<String>) -> String {
 /// Returns the statement with which a catalog describes a view that has the columns of `table`. They
 /// are the `picked` ones of the query, or else all of them. The `known` columns of its tables
 /// precede it.
-#[doc(hidden)]
 pub fn view_declaration(
     table: &Table,
     query: &str,

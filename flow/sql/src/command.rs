@@ -11,7 +11,6 @@ use crate::parse::Parser;
 use crate::{Access, Outcome, Result, Session, fail, length, parse};
 
 /// A planned statement that changes the cluster.
-#[doc(hidden)]
 pub enum Command {
     /// `CREATE TABLE … AS` without a connector, or `CREATE MATERIALIZED VIEW`.
     Deploy(NewJob),
@@ -30,7 +29,6 @@ pub enum Command {
 }
 
 /// What a statement calls a relation.
-#[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum TableKind {
     Table,
@@ -39,7 +37,6 @@ pub enum TableKind {
 }
 
 /// Further columns of a table.
-#[doc(hidden)]
 pub struct NewColumns {
     pub table: String,
     pub if_exists: bool,
@@ -47,7 +44,6 @@ pub struct NewColumns {
 }
 
 /// One action of `ALTER TABLE`.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct NewColumn {
     pub field: Field,
@@ -57,7 +53,6 @@ pub struct NewColumn {
 }
 
 /// A query that the cluster stores under a name.
-#[doc(hidden)]
 pub struct NewView {
     pub name: String,
     /// The names that the statement gives to the first columns.
@@ -71,7 +66,6 @@ pub struct NewView {
 }
 
 /// A job that keeps one table up to date.
-#[doc(hidden)]
 pub struct NewJob {
     pub table: String,
     /// The statement, after those of the session that it needs.
@@ -82,7 +76,6 @@ pub struct NewJob {
 }
 
 /// A table on a new topic.
-#[doc(hidden)]
 pub struct NewTable {
     pub table: Table,
     /// The `WATERMARK FOR` clause, as it is written.
@@ -94,7 +87,6 @@ pub struct NewTable {
 }
 
 /// Constant rows for one table.
-#[doc(hidden)]
 pub struct NewRows {
     pub plan: Box<Plan>,
     pub count: usize,
@@ -103,7 +95,6 @@ pub struct NewRows {
 }
 
 /// The table that `DROP` names.
-#[doc(hidden)]
 pub struct DroppedTable {
     /// `topics`, or the name of a job.
     pub schema: Option<String>,
@@ -164,7 +155,6 @@ fn is_declared_later(table: &Name, later: &[(Position, String)]) -> bool {
 impl Session<'_> {
     /// Plans a statement if it changes the cluster. Any other is left to [`Self::execute`]. `later`
     /// are the statements that follow it in its script.
-    #[doc(hidden)]
     pub fn command(&mut self, text: &str, later: &[(Position, String)]) -> Result<Option<Command>> {
         let Some(mut parser) = parse::statements(text)?.into_iter().next() else {
             return Ok(None);

@@ -29,7 +29,6 @@ pub(crate) fn source_type(declared: &Declared) -> Option<String> {
 }
 
 /// Whether a column of `CREATE TABLE` is a `numeric` without a scale, or an array of them.
-#[doc(hidden)]
 pub fn is_plain_numeric(data_type: &DataType, source_type: Option<&SourceType>) -> bool {
     if let DataType::Array(element) = data_type {
         return is_plain_numeric(element, source_type);
@@ -46,7 +45,6 @@ fn too_many_places(column: &str, number: &str) -> String {
 
 /// Fails if a `numeric` without a scale would keep [too little](exact::has_lost_digits) of a computed
 /// number, which is given as a double, an array of them, or NULL.
-#[doc(hidden)]
 pub fn check_digits(column: &str, estimate: &Value) -> Result<(), String> {
     match estimate {
         Value::Double(number) if exact::would_lose_digits(*number, 18) => {
@@ -59,7 +57,6 @@ pub fn check_digits(column: &str, estimate: &Value) -> Result<(), String> {
 
 /// Fails if a `numeric` without a scale would round a constant, which PostgreSQL keeps as it is. The
 /// constant is the text of a number, or of an array of them.
-#[doc(hidden)]
 pub fn check_places(
     column: &str,
     data_type: &DataType,
@@ -75,7 +72,6 @@ pub fn check_places(
 }
 
 /// The most characters of a column's text, or of each text in its arrays.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct Length {
     characters: usize,

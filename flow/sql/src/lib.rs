@@ -17,12 +17,10 @@ pub use catalog::{
     Access, COLUMN_COMMENT, Catalog, DERIVED_KEY, KEY_COLUMN, OWNS_TOPIC, REPLACES_TABLE,
     ROW_PER_RECORD, column_of_field, declaration, field_of_column,
 };
-#[doc(hidden)]
 pub use catalog::{
     DEFAULT_SCHEMA, MARKS_CHANGES, TYPED_SCHEMA, UNTYPED_FIELDS, declaration_with, record_columns,
     view_declaration,
 };
-#[doc(hidden)]
 pub use command::{
     Command, DroppedTable, NewColumn, NewColumns, NewJob, NewRows, NewTable, NewView, TableKind,
 };
@@ -30,17 +28,13 @@ pub use flink_functions::{Argument, BoundFunction, FlinkCall, FlinkFunction, Fun
 pub use flow_expr::{BatchFunction, BatchResult};
 use flow_model::{Changelog, DataType, Field, Options, Value, Zone};
 use flow_plan::{Plan, Position, Table};
-#[doc(hidden)]
 pub use length::{Length, check_digits, check_places, is_plain_numeric};
 use lines::Lines;
-#[doc(hidden)]
 pub use misspelling::suggest_option;
-#[doc(hidden)]
 pub use parse::cluster::{
     DefiningQuery, check_supported, created_view, defining_queries, has_name, stays_in_cluster,
 };
 pub use parse::excerpt::Excerpt;
-#[doc(hidden)]
 pub use planner::{check_column, value_of_text};
 pub use session::{Outcome, Session};
 
@@ -95,7 +89,6 @@ pub trait Connectors {
 
     /// Whether a table with these options is stored in an Iceberg catalog. The default follows
     /// Flink's name of the connector.
-    #[doc(hidden)]
     fn is_in_catalog(&self, options: &Options) -> bool {
         options.get("connector") == Some("iceberg")
     }
@@ -134,7 +127,6 @@ pub trait Connectors {
     }
 
     /// Whether a sink keeps its rows, as opposed to printing or discarding them.
-    #[doc(hidden)]
     fn stores_rows(&self, sink: &Table) -> bool {
         flow_plan::stores_rows_by_default(sink)
     }
@@ -178,7 +170,6 @@ pub trait Functions {
 
     /// Whether a call, which has no arguments yet, is that of an aggregate function. `None` says
     /// that the function cannot be loaded.
-    #[doc(hidden)]
     fn is_aggregate(&self, _call: &FlinkCall<'_>) -> Result<Option<bool>, String> {
         Ok(Some(false))
     }

@@ -1,7 +1,6 @@
 //! Suggests the option that a script may have meant.
 
 /// Returns the end of a message that names the known option nearest to `written`, if one is near.
-#[doc(hidden)]
 pub fn suggest_option<'a>(
     written: &str,
     known: impl IntoIterator<Item = &'a str>,

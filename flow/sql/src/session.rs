@@ -69,7 +69,6 @@ impl<'a> Session<'a> {
     }
 
     /// Whether a statement is left to the engine for queries. The cluster is not asked.
-    #[doc(hidden)]
     pub fn is_query(&self, statement: &str) -> bool {
         let parsers = parse::statements(statement).unwrap_or_default();
         parsers
@@ -79,7 +78,6 @@ impl<'a> Session<'a> {
     }
 
     /// Whether a statement could be planned as a job.
-    #[doc(hidden)]
     pub fn can_plan(&self, statement: &str) -> bool {
         let mut planner = self.planner.clone();
         planner.cluster.is_interactive = false;
@@ -96,7 +94,6 @@ impl<'a> Session<'a> {
     }
 
     /// Returns the name in `SHOW CREATE [MATERIALIZED] VIEW`, unless the session has declared it.
-    #[doc(hidden)]
     pub fn shown_view(&self, statement: &str) -> Option<String> {
         let mut parser = parse::statements(statement).ok()?.first()?.lenient();
         parser.eat_any(&["SHOW CREATE MATERIALIZED VIEW", "SHOW CREATE VIEW"])?;

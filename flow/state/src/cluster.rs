@@ -37,7 +37,6 @@ pub struct Cluster {
     /// The cluster id and the brokers' ids and addresses. The id alone is not unique: compose files
     /// copy it from one another.
     identity: (Option<String>, Vec<(i32, String, i32)>),
-    #[doc(hidden)]
     pub config: ClusterConfig,
 }
 
@@ -74,14 +73,12 @@ impl ClusterConfig {
     }
 
     /// Returns the value of a client property.
-    #[doc(hidden)]
     pub fn property(&self, key: &str) -> Option<&str> {
         let found = self.properties.iter().rfind(|(name, _)| name == key);
         found.map(|(_, value)| value.trim())
     }
 
     /// Returns the files from which the properties take a private key or a token.
-    #[doc(hidden)]
     pub fn credential_files(&self) -> Vec<&str> {
         let files = self.properties.iter().filter_map(|(key, value)| {
             if key.ends_with(TOKEN_ENDPOINT) {
@@ -113,7 +110,6 @@ impl ClusterConfig {
     }
 
     /// Returns the TLS and SASL settings, with the current values of the secrets that they refer to.
-    #[doc(hidden)]
     pub fn security(&self) -> Result<Security> {
         let mut properties = self.properties.clone();
         for (key, value) in &mut properties {
@@ -145,7 +141,6 @@ impl ClusterConfig {
 impl Cluster {
     /// A client with the command line's name. Thalweg announces its own APIs, such as those of
     /// SmartModules, to no other.
-    #[doc(hidden)]
     pub fn extended_client(&self) -> Result<Client> {
         let security = self.config.security()?;
         Ok(Client::new(
@@ -156,13 +151,11 @@ impl Cluster {
     }
 
     /// Returns the cluster id, which is empty if the brokers have none.
-    #[doc(hidden)]
     pub fn id(&self) -> &str {
         self.identity.0.as_deref().unwrap_or_default()
     }
 
     /// Whether `config` leads to this cluster. Connects to it unless they share a server.
-    #[doc(hidden)]
     pub async fn is_named_by(&self, config: &ClusterConfig) -> Result<bool> {
         Ok(self.config.overlaps(config) || self.is_same(&config.connect().await?))
     }

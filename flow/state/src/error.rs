@@ -32,7 +32,6 @@ pub enum Error {
 
 impl Error {
     /// Names the origin of a rejected row.
-    #[doc(hidden)]
     pub fn locate(self, origin: impl FnOnce(usize) -> String) -> Self {
         match self {
             Self::Row(row, message) => Self::Failed(format!("{}: {message}", origin(row))),
@@ -41,7 +40,6 @@ impl Error {
     }
 
     /// Names the table that a failure concerns.
-    #[doc(hidden)]
     pub fn in_table(self, table: &str) -> Self {
         match self {
             Self::Failed(message) => Self::Failed(format!("table `{table}`: {message}")),
@@ -50,7 +48,6 @@ impl Error {
     }
 
     /// Returns a function for `map_err` that names a failed file operation.
-    #[doc(hidden)]
     pub fn file<E: std::fmt::Display>(operation: &str, path: &Path) -> impl FnOnce(E) -> Self {
         move |cause| Self::Failed(format!("cannot {operation} {}: {cause}", path.display()))
     }

@@ -16,54 +16,45 @@ pub struct MemoryBudget(usize);
 
 impl MemoryBudget {
     /// The budget of a temporary store beside that of a job.
-    #[doc(hidden)]
     pub const SCRATCH: Self = Self(64 << 20);
 
     /// Whether freed memory has to be returned at once, at some cost in CPU time.
-    #[doc(hidden)]
     pub fn is_tight(self) -> bool {
         self.0 <= TIGHT_MAX
     }
 
     /// The resident memory up to which the allocator may keep freed pages during a backfill.
-    #[doc(hidden)]
     pub fn kept_pages(self) -> usize {
         self.0 / 4 * 3
     }
 
     /// The budget of a second store, which is only written and scanned.
-    #[doc(hidden)]
     pub fn side_store(self) -> Self {
         Self((self.0 / 4).max(LIMIT_MIN))
     }
 
     /// The rows of sinks that a replay collects before it stores them.
-    #[doc(hidden)]
     pub fn collected_rows(self) -> usize {
         (self.0 / 8).min(1 << 30)
     }
 
     /// One instance of the user's code, beside the shares below.
-    #[doc(hidden)]
     pub fn operator(self) -> usize {
         self.0
     }
 
     /// The Iceberg writer of a connector, which has no state to cache.
-    #[doc(hidden)]
     pub fn table_writer(self) -> usize {
         self.0 / 2
     }
 
     /// The engine's caches, its filter of evicted keys and RocksDB's blocks together. The last two
     /// take their shares only when state is read from the store.
-    #[doc(hidden)]
     pub fn cached_state(self) -> usize {
         self.0 / 16 * 9
     }
 
     /// The size of the engine's caches from which their cold keys are packed.
-    #[doc(hidden)]
     pub fn state_cache(self) -> usize {
         self.0 / 4
     }
@@ -74,7 +65,6 @@ impl MemoryBudget {
     }
 
     /// The engine's filter of the keys that have left its cache.
-    #[doc(hidden)]
     pub fn key_filter(self) -> usize {
         self.0 / 16
     }
@@ -104,19 +94,16 @@ impl MemoryBudget {
     }
 
     /// Fetched records that wait to be decoded.
-    #[doc(hidden)]
     pub fn input(self) -> usize {
         (self.0 / 16).min(256 << 20)
     }
 
     /// The output of one epoch.
-    #[doc(hidden)]
     pub fn output(self) -> usize {
         (self.0 / 32).min(8 << 20)
     }
 
     /// The state that one epoch adds to the cache.
-    #[doc(hidden)]
     pub fn state_growth(self) -> usize {
         (self.0 / 16).min(128 << 20)
     }

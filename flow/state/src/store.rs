@@ -55,7 +55,6 @@ pub struct LocalStore {
 impl LocalStore {
     /// Opens the store under `directory`. It starts empty if it is damaged or `is_usable` rejects
     /// its position.
-    #[doc(hidden)]
     pub fn open(
         directory: &Path,
         budget: MemoryBudget,
@@ -108,32 +107,27 @@ impl LocalStore {
     }
 
     /// Has the store rebuilt before it is used again.
-    #[doc(hidden)]
     pub fn discard(&self) -> Result<()> {
         let path = self.directory.path.join(DAMAGED_FILE);
         fs::write(&path, "").map_err(Error::file("create", &path))
     }
 
     /// Whether [`Self::open`] would keep it.
-    #[doc(hidden)]
     pub fn is_usable(&self, accepts: impl Fn(&Position) -> bool) -> bool {
         !self.is_damaged() && self.position().is_some_and(|position| accepts(&position))
     }
 
     /// Whether a read or a write has found damage.
-    #[doc(hidden)]
     pub fn is_damaged(&self) -> bool {
         self.directory.path.join(DAMAGED_FILE).exists()
     }
 
-    #[doc(hidden)]
     pub fn position(&self) -> Option<Position> {
         position(&self.db)
     }
 
     /// Takes the state out of a committed epoch. If it `may_wait`, the engine finds it in the store
     /// only after [`Self::catch_up`].
-    #[doc(hidden)]
     pub fn write_epoch(
         &self,
         epoch: &mut Epoch,
@@ -156,7 +150,6 @@ impl LocalStore {
     }
 
     /// Writes the epochs that wait. They stay after an error, so that no later write leaves a gap.
-    #[doc(hidden)]
     pub fn catch_up(&self) -> Result<()> {
         let mut backlog = self.backlog.lock().unwrap_or_else(PoisonError::into_inner);
         if !backlog.is_empty() {
@@ -168,7 +161,6 @@ impl LocalStore {
     }
 
     /// Applies changes atomically; of equal keys the last wins.
-    #[doc(hidden)]
     pub fn write<'a>(
         &self,
         changes: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
@@ -224,7 +216,6 @@ impl LocalStore {
     }
 
     /// Up to `limit` keys that start with `prefix`, from `from` on.
-    #[doc(hidden)]
     pub fn keys(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Vec<u8>>> {
         self.catch_up()?;
         let mut iterator = self.db.raw_iterator_opt(in_total_order());
@@ -252,7 +243,6 @@ impl LocalStore {
     }
 
     /// Returns the memory of the blocks that it has cached.
-    #[doc(hidden)]
     pub fn cache_bytes(&self) -> usize {
         let usage = self.db.property_int_value("rocksdb.block-cache-usage");
         usage
@@ -418,7 +408,6 @@ impl Checkpoints {
     }
 
     /// The state key of an entry of `owner`.
-    #[doc(hidden)]
     pub fn key_of(owner: &str, name: &str) -> Vec<u8> {
         [CHECKPOINT_PREFIX, owner.as_bytes(), b"\0", name.as_bytes()].concat()
     }
@@ -436,7 +425,6 @@ impl Checkpoints {
     }
 
     /// Returns the committed value of an entry that is not JSON.
-    #[doc(hidden)]
     pub fn bytes(&self, name: &str) -> Result<Option<Vec<u8>>> {
         self.store.catch_up()?;
         self.store.checked(self.store.db.get(self.key(name)))
@@ -454,20 +442,17 @@ impl Checkpoints {
 
     /// Returns the state key of a bulk entry. Such entries are binary, may not fit in memory, and are
     /// left out of [`Self::all`].
-    #[doc(hidden)]
     pub fn bulk_key(&self, key: &[u8]) -> Vec<u8> {
         [&self.prefix, BULK, key].concat()
     }
 
     /// Returns the committed value of a bulk entry.
-    #[doc(hidden)]
     pub fn bulk_value(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
         self.store.catch_up()?;
         self.store.checked(self.store.db.get(self.bulk_key(key)))
     }
 
     /// Returns the first bulk entries in `from..to`, up to the one that reaches `bytes_max`.
-    #[doc(hidden)]
     pub fn bulk_page(
         &self,
         from: &[u8],
@@ -496,7 +481,6 @@ impl Checkpoints {
     }
 
     /// Opens a temporary store with a share of the job's memory.
-    #[doc(hidden)]
     pub fn side_store(&self) -> Result<LocalStore> {
         LocalStore::temporary(self.store.budget.side_store())
     }

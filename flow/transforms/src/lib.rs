@@ -37,7 +37,6 @@ pub fn short_name(uses: &str) -> &str {
 }
 
 /// The short name, unless `uses` belongs to another group than those of the built-in transforms.
-#[doc(hidden)]
 pub fn hub_name(uses: &str) -> Option<&str> {
     let group = uses.split_once('/').map(|(group, _)| group);
     matches!(group, None | Some("infinyon" | "infinyon-labs")).then(|| short_name(uses))

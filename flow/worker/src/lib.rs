@@ -6,6 +6,3 @@ mod fleet;
 mod flink_gateway;
 #[cfg(feature = "query")]
 mod query;
-mod released;
-
-pub use released::{Error, Result, cluster, connectors, epoch, job, state};

@@ -5,7 +5,6 @@
 //! The caller moves the files into place and syncs them together after all logs are adopted.
 
 mod batches;
-#[doc(hidden)]
 pub mod salvage;
 
 use std::io;
@@ -229,7 +228,6 @@ impl<D: Disk> Adoption<D> {
         Ok(truncation)
     }
 
-    #[doc(hidden)]
     pub fn take(
         &mut self,
         segment: &ForeignSegment,

@@ -3,7 +3,6 @@
 //! File access goes through these traits, so that tests can reach every state that a power cut can
 //! leave behind.
 
-#[doc(hidden)]
 pub mod cached_only;
 mod log_dirs;
 mod real;
@@ -21,7 +20,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub use log_dirs::LogDirs;
 pub use real::{RealDisk, RealFile};
 pub use sim::{SimDisk, SimFile};
-#[doc(hidden)]
 pub use thresholds::Thresholds;
 
 /// How a file is opened.
@@ -140,7 +138,6 @@ pub trait Disk: Clone + Debug {
     ///
     /// # Errors
     /// An I/O error; `Unsupported` if the disk has no hard links.
-    #[doc(hidden)]
     fn link(&self, _from: &Path, _to: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -179,20 +176,17 @@ pub trait Disk: Clone + Debug {
     }
 
     /// The thresholds of the logs on this disk.
-    #[doc(hidden)]
     fn thresholds(&self) -> &Thresholds {
         &Thresholds::DEFAULT
     }
 
     /// The number of files that are open, in the file cache or anywhere else.
-    #[doc(hidden)]
     fn open_files(&self) -> usize {
         0
     }
 
     /// Whether reads and writes must not keep further files open until another thread or a client
     /// is done with them. The last quarter of the descriptors is for checkpoints and appends.
-    #[doc(hidden)]
     fn is_short_of_files(&self) -> bool {
         self.open_files() >= self.thresholds().files_max / 4 * 3
     }
@@ -253,15 +247,12 @@ pub trait DiskFile: Clone + Debug + Send + Sync + 'static {
     fn start_write_back(&self, _position: u64, _bytes: u64) {}
 
     /// Waits for the write-back that has started. An error is reported by the next sync.
-    #[doc(hidden)]
     fn await_write_back(&self) {}
 
     /// Preallocates a range without changing the file's length. Only a hint.
-    #[doc(hidden)]
     fn reserve(&self, _range: Range<u64>) {}
 
     /// Frees what was preallocated behind the file's end. Only a hint.
-    #[doc(hidden)]
     fn release_reserved(&self) {}
 
     /// Hints that the page cache can drop this range, which is already synced.
@@ -273,7 +264,3 @@ pub trait DiskFile: Clone + Debug + Send + Sync + 'static {
     /// An I/O error; see [`Disk`] for what a failure means.
     fn sync_data(&self) -> io::Result<()>;
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::LogDirs as Places;

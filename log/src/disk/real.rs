@@ -52,13 +52,11 @@ impl RealDisk {
         }
     }
 
-    #[doc(hidden)]
     pub fn spread(log_dirs: LogDirs) -> Self {
         Self::with_log_dirs(log_dirs)
     }
 
     /// Sets [`Thresholds::producers_max`].
-    #[doc(hidden)]
     #[must_use]
     pub fn with_producers_max(mut self, count: usize) -> Self {
         Arc::make_mut(&mut self.thresholds).producers_max = count;
@@ -66,13 +64,11 @@ impl RealDisk {
     }
 
     /// Makes this disk and its clones sync with threads instead of `io_uring`.
-    #[doc(hidden)]
     pub fn forbid_io_uring(&self) {
         self.forbids_io_uring.store(true, Ordering::Relaxed);
     }
 
     /// Whether `io_uring` is permitted, and the kernel provides it.
-    #[doc(hidden)]
     #[must_use]
     pub fn uses_io_uring(&self) -> bool {
         self.sync_batch().is_some()

@@ -9,7 +9,6 @@ use crate::limits::{
 
 /// The thresholds of the logs on one disk. A real disk has the values of [`crate::limits`]. The
 /// simulator draws lower ones, so that its short runs reach both sides of each.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Thresholds {
     /// File descriptors for all files of the disk.

@@ -105,7 +105,6 @@ impl<D: Disk> IncomingLog<D> {
         self.next.filter(|_| !self.is_writing)
     }
 
-    #[doc(hidden)]
     pub fn wanted(&self) -> Option<FilePosition> {
         self.next_request()
     }
@@ -122,7 +121,6 @@ impl<D: Disk> IncomingLog<D> {
         self.next.is_none() && !self.is_writing
     }
 
-    #[doc(hidden)]
     pub fn is_whole(&self) -> bool {
         self.is_complete()
     }
@@ -164,7 +162,6 @@ impl<D: Disk> IncomingLog<D> {
         })
     }
 
-    #[doc(hidden)]
     pub fn take(
         &mut self,
         location: &FilePosition,
@@ -190,7 +187,6 @@ impl<D: Disk> IncomingLog<D> {
         Ok(())
     }
 
-    #[doc(hidden)]
     pub fn arrived(&mut self, written: ChunkWritten) -> Result<(), IncomingError> {
         self.on_written(written)
     }
@@ -255,10 +251,3 @@ fn first_non_empty(segment: &SegmentState, kinds: &[FileKind]) -> Option<FilePos
         position: 0,
     })
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    ChunkWrite as Arrival, ChunkWritten as Arrived, FilePosition as FilePlace,
-    IncomingLog as Incoming, install as move_in,
-};

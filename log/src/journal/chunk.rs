@@ -156,7 +156,6 @@ pub(super) enum Outcome<D: Disk> {
 
 impl<D: Disk> GrowResult<D> {
     /// What the journal was to do, for a message.
-    #[doc(hidden)]
     #[must_use]
     pub fn task(&self) -> &'static str {
         match self.outcome {

@@ -34,7 +34,3 @@ pub use payloads::Payloads;
 pub use replay::{PayloadLocation, Replay, ReplayedEntry};
 pub use saved::Saved;
 pub use writer::Journal;
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::GrowResult as Growth;

@@ -98,7 +98,6 @@ impl<D: Disk> Saved<D> {
     }
 
     /// A reader for the payloads of saved entries, and of those that the journal still holds.
-    #[doc(hidden)]
     pub fn payloads(&self) -> Payloads<'_, D> {
         Payloads::new(&self.disk, &self.journal)
     }

@@ -421,7 +421,6 @@ impl<D: Disk> Journal<D> {
 
     /// Changes [`JournalOptions::checkpoint_bytes`] and [`JournalOptions::ring_bytes_max`]. The ring
     /// never shrinks.
-    #[doc(hidden)]
     pub fn set_limits(&mut self, checkpoint_bytes: u64, ring_bytes_max: u64) {
         self.options.checkpoint_bytes = checkpoint_bytes;
         self.options.ring_bytes_max = ring_bytes_max;
@@ -450,14 +449,12 @@ impl<D: Disk> Journal<D> {
     }
 
     /// Has every payload that was written so far erased, once a checkpoint has released it.
-    #[doc(hidden)]
     pub fn schedule_erasure(&mut self) {
         self.ring.schedule_erasure();
         self.unsettled.iter_mut().for_each(Chunk::schedule_erasure);
     }
 
     /// Whether erasure waits for another block, which may be empty, to end the active chunk.
-    #[doc(hidden)]
     #[must_use]
     pub fn wants_roll(&self) -> bool {
         self.ring.wants_roll()
@@ -465,7 +462,6 @@ impl<D: Disk> Journal<D> {
 
     /// A job that erases a chunk. The checkpoint with which the journal was loaded must be durable,
     /// and no block may be begun and not yet sealed.
-    #[doc(hidden)]
     #[must_use]
     pub fn wants_erasure(&mut self) -> Option<GrowJob<D>> {
         Some(GrowJob {

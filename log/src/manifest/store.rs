@@ -202,7 +202,6 @@ impl<D: Disk> Manifest<D> {
 
     /// Like [`Self::prepare`], and also sets or removes the mark that keeps releases without a
     /// write cache from opening the directory.
-    #[doc(hidden)]
     pub fn prepare_with_cache_mark(
         &mut self,
         changes: &[ManifestChange],
@@ -215,7 +214,6 @@ impl<D: Disk> Manifest<D> {
 
     /// Whether the last commit has left that mark. After a crash, only the next commit makes sure
     /// that it is durable.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_cache_mark(&self) -> bool {
         self.records.is_cache_in_use

@@ -94,7 +94,6 @@ impl<D: Disk> ManifestWrite<D> {
     }
 
     /// Gives the commit up without touching the file, so that it may be retried.
-    #[doc(hidden)]
     #[must_use]
     pub fn abandon(self, cause: io::Error) -> ManifestWritten<D> {
         ManifestWritten {

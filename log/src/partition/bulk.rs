@@ -64,7 +64,6 @@ impl<D: Disk> BulkWrite<D> {
     }
 
     /// As [`Self::perform_all`].
-    #[doc(hidden)]
     pub fn write_and_sync(writes: &[Self]) -> io::Result<Vec<BulkWritten>> {
         // The device gets all writes before the first sync. The syncs then find little to wait for,
         // so the kernel can merge their commits and cache flushes.

@@ -53,7 +53,6 @@ impl<D: Disk> PartitionLog<D> {
     ///
     /// # Errors
     /// As [`Self::checkpoint`].
-    #[doc(hidden)]
     pub fn checkpoint_with_write(&mut self) -> Result<Prepared<D>, AppendError> {
         // The files that exceed a part's descriptors are synced at once, which must follow the write.
         let files_max = self.files.disk().thresholds().checkpoint_files_max();

@@ -19,7 +19,6 @@ const ENTRIES_PER_READ: u32 = 4_096;
 
 /// A check of one segment, for a thread that may wait for the disk. If the log changes meanwhile, a
 /// wrong report only causes a needless rebuild.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct DerivedFileCheck<D: Disk> {
     files: PartitionFiles<D>,
@@ -28,7 +27,6 @@ pub struct DerivedFileCheck<D: Disk> {
 
 impl<D: Disk> PartitionLog<D> {
     /// Prepares the check of the first segment whose base offset is at least `from`.
-    #[doc(hidden)]
     #[must_use]
     pub fn check_derived_files(&self, from: Offset) -> Option<DerivedFileCheck<D>> {
         let at = self.segments.partition_point(|segment| segment.base < from);

@@ -59,7 +59,6 @@ impl<D: Disk> EntrySource<D> {
 
 impl<D: Disk> EntriesRead<D> {
     /// A read that only loads what its preparation has missed, and then fails with `WouldBlock`.
-    #[doc(hidden)]
     #[must_use]
     pub fn loading(miss: Miss) -> Self {
         Self(vec![EntrySource::Uncached(miss)])

@@ -26,7 +26,6 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// The path that must exist for the log to keep its latest appends.
-    #[doc(hidden)]
     #[must_use]
     pub fn active_path(&self) -> Option<PathBuf> {
         let active = self.segments.last();

@@ -195,13 +195,11 @@ impl<D: Disk> PartitionLog<D> {
         &self.files
     }
 
-    #[doc(hidden)]
     pub fn home(&self) -> &PartitionFiles<D> {
         self.files()
     }
 
     /// See [`Disk::is_short_of_files`].
-    #[doc(hidden)]
     #[must_use]
     pub fn is_short_of_files(&self) -> bool {
         self.files.disk().is_short_of_files()

@@ -42,12 +42,10 @@ mod write_behind;
 pub use append::{Appended, LogEntry, entry_checksum};
 pub use bulk::{BulkWrite, BulkWritten};
 pub use checkpoint::Checkpoint;
-#[doc(hidden)]
 pub use compact::Removals;
 pub use compact::{
     Compaction, CompactionBounds, CompactionCounts, CompactionError, CompactionNeed, Rewritten,
 };
-#[doc(hidden)]
 pub use derived_check::DerivedFileCheck;
 pub use entries::{EntriesRead, EntryMeta, StoredEntry};
 pub use error::{AppendError, OpenError, ReadError, RecoverError};
@@ -56,7 +54,6 @@ pub use mirror::{Mirroring, Promotion};
 pub use range_write::{Caching, RangeWrite, RangeWritten};
 pub use read::{Extent, LogRead};
 pub use recover::{Recovered, RecoveredEntry};
-#[doc(hidden)]
 pub use regroup::TermsAt;
 pub use removal::{LogRemoval, is_marked_for_deletion};
 pub use replay_filter::ReplayFilter;
@@ -69,10 +66,3 @@ pub(crate) use state_codec::{get_segment, put_segment};
 pub use tier::{Tier, TierCopy, TierList, TierState};
 pub use times::{TimestampedOffset, record_at_time};
 pub use verify::Damage;
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    ObsoleteFile as Doomed, RangeWrite as Stretch, RangeWritten as StretchWritten,
-    ReplayFilter as LaterLines, is_marked_for_deletion as is_doomed,
-};

@@ -29,7 +29,6 @@ impl<D: Disk> PartitionLog<D> {
 
     /// Makes a new log create its directory only when it first writes to it, and not with its first
     /// append. The directory must not exist.
-    #[doc(hidden)]
     pub fn defer_files(&mut self) {
         self.defers_files = true;
     }

@@ -44,7 +44,6 @@ impl<D: Disk> RangeWrite<D> {
 
     /// Writes the range, and starts its write-back if it is long. Dirty pages cannot be reclaimed,
     /// and a checkpoint that flushed them all at once would delay the journal.
-    #[doc(hidden)]
     pub fn write_back(&self) {
         let own = &self.own;
         if self.complete().is_ok() && own.bytes >= WRITE_BACK_BYTES_MIN {
@@ -56,7 +55,6 @@ impl<D: Disk> RangeWrite<D> {
     ///
     /// # Errors
     /// This write or an earlier one failed. The log still has the bytes.
-    #[doc(hidden)]
     pub fn complete(&self) -> io::Result<()> {
         let mut writes = self.earlier.iter().chain([&self.own]);
         let result = writes.try_for_each(|write| write.complete());
@@ -91,7 +89,6 @@ impl<D: Disk> PartitionLog<D> {
 
     /// Whether an I/O thread may get a write. After a failure, and while file descriptors are
     /// short, only [`Self::write_out`] writes.
-    #[doc(hidden)]
     #[must_use]
     pub fn takes_range_writes(&self) -> bool {
         !self.write_behind.failed && !self.files.disk().is_short_of_files()
@@ -131,7 +128,6 @@ impl<D: Disk> PartitionLog<D> {
     ///
     /// # Errors
     /// The segment's file cannot be opened or written.
-    #[doc(hidden)]
     pub fn write_to_end(&mut self) -> io::Result<Option<RangeWrite<D>>> {
         if self.write_behind.bytes == 0 {
             return Ok(None);
@@ -175,7 +171,6 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// Turns preallocation on or off. Turning it off frees the space behind the end of the log.
-    #[doc(hidden)]
     pub fn allow_preallocation(&mut self, is_allowed: bool) {
         let was_allowed = std::mem::replace(&mut self.preallocates, is_allowed);
         if was_allowed && !is_allowed {
@@ -205,7 +200,6 @@ impl<D: Disk> PartitionLog<D> {
         start..active.reserved_bytes
     }
 
-    #[doc(hidden)]
     pub fn stretch(&mut self) -> io::Result<Option<RangeWrite<D>>> {
         self.range_write(Caching::Skip)
     }

@@ -116,7 +116,6 @@ impl<D: Disk> PartitionLog<D> {
     ///
     /// # Errors
     /// As [`Self::read`].
-    #[doc(hidden)]
     pub fn read_without_writing(
         &mut self,
         from: Offset,

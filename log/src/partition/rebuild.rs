@@ -17,7 +17,6 @@ use crate::segment::{FileKind, RangeChecksums, Segment, VerifiedRanges};
 
 impl<D: Disk> PartitionLog<D> {
     /// Whether any of these files is one of this log.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_any_of(&self, damaged: &DamagedFiles) -> bool {
         !self.files.own(damaged).is_empty()
@@ -28,7 +27,6 @@ impl<D: Disk> PartitionLog<D> {
     ///
     /// The batches do not show where Raft entries begin. So a `.raft` index with entries is rebuilt
     /// only if no other replica has them, in which case the caller passes `terms`.
-    #[doc(hidden)]
     pub fn rebuild(&mut self, damaged: &DamagedFiles, terms: Option<TermsAt<'_>>) -> bool {
         let mut is_any_rebuilt = false;
         for (id, kind) in self.files.own(damaged) {
@@ -41,7 +39,6 @@ impl<D: Disk> PartitionLog<D> {
 
     /// Rebuilds the `.raft` indexes without which a partition's only replica cannot start: those of
     /// its last entry and of its notes.
-    #[doc(hidden)]
     pub fn rebuild_entries_read_at_start(&mut self) {
         let indexes: Vec<_> = self
             .internal

@@ -20,7 +20,6 @@ use crate::limits::INLINE_ENTRY_BYTES_MAX;
 use crate::segment::FileKind;
 
 /// Returns the terms that the entry at an index may have, by what its Raft group knows.
-#[doc(hidden)]
 pub type TermsAt<'a> = &'a dyn Fn(LogIndex) -> RangeInclusive<Term>;
 
 /// The size up to which batches share an entry. A leader groups fewer, so the entries suffice.

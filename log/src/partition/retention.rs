@@ -74,7 +74,6 @@ impl<D: Disk> PartitionLog<D> {
     ///
     /// # Errors
     /// As [`Self::retention`].
-    #[doc(hidden)]
     pub fn expire_before_upload(
         &mut self,
         now: Timestamp,

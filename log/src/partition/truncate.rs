@@ -126,7 +126,6 @@ impl<D: Disk> PartitionLog<D> {
     ///
     /// # Errors
     /// A `.raft` index cannot be read.
-    #[doc(hidden)]
     pub fn truncation_floor(&self) -> std::io::Result<LogIndex> {
         let mut low = self.before_first.index.0;
         let may_be_compacted = self.config.compaction.is_some() || !self.passes.is_empty();

@@ -197,7 +197,6 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// Takes the bytes of the writes that I/O threads have completed out of the buffer.
-    #[doc(hidden)]
     pub fn collect_writes(&mut self) {
         let buffer = &mut self.write_behind;
         let Some(active) = self

@@ -189,7 +189,6 @@ impl ProducerStates {
     }
 
     /// Number of producers, including those whose first batch has offsets and is not appended yet.
-    #[doc(hidden)]
     #[must_use]
     pub fn len_with_assigned(&self) -> usize {
         let ids = self.assigned.keys();
@@ -242,7 +241,6 @@ impl ProducerStates {
 
     /// Evicts the producers whose last batches come first in the log, until `count` remain, and
     /// returns their number. Those with an open transaction or a batch in flight always stay.
-    #[doc(hidden)]
     pub fn keep_newest(&mut self, count: usize) -> usize {
         let before = self.appended.len();
         if before <= count {

@@ -127,7 +127,6 @@ impl Native {
 
     /// Whether it runs in a child process. A stored module of its name takes precedence over such a
     /// step.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_isolated(&self) -> bool {
         matches!(self.operation, Operation::Isolated(_))
@@ -137,7 +136,6 @@ impl Native {
     ///
     /// # Errors
     /// A parameter is missing, unknown or invalid, or no process can be started.
-    #[doc(hidden)]
     pub fn check(&self) -> Result<(), ParameterError> {
         let Operation::Isolated(step) = &self.operation else {
             return Ok(());
@@ -185,7 +183,6 @@ impl Native {
         matches!(self.operation, Operation::Dedup(_))
     }
 
-    #[doc(hidden)]
     pub fn remembers(&self) -> bool {
         self.is_stateful()
     }

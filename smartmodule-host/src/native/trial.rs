@@ -11,7 +11,6 @@ use crate::{Chain, ChainOutput, Item, OnRefusal, Session, Step};
 impl Native {
     /// Returns why the step cannot run on values like these. They are alternatives, so it is enough
     /// that the step works on one of them. This may wait for a process.
-    #[doc(hidden)]
     #[must_use]
     pub fn misfit(&self, samples: &[Vec<u8>], schemas: &Arc<dyn SchemaSource>) -> Option<String> {
         let is_jq = matches!(self.name, "jq" | "jaq");

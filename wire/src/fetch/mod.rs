@@ -125,7 +125,3 @@ pub struct PiecedFrame<X> {
 
 #[cfg(test)]
 mod tests;
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::AbortedFilter as Aborted;

@@ -157,7 +157,3 @@ fn typed(kind: Kind, e: Encoder) -> Typed {
         body: e.finish().unwrap_or_default().freeze(),
     }
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{list_response as listed, watch_response as watched};

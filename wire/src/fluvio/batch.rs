@@ -350,13 +350,6 @@ impl BatchWriter {
     }
 }
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    ClientBatch as SentBatch, ClientBatchError as SentError, ClientRecord as SentRecord,
-    ClientRecords as SentRecords,
-};
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -82,7 +82,7 @@ fn compilations() -> Result<Counts> {
         "build --package xtask",
         &format!("test {}", nextest::ALL_TESTS),
         // Other crates only add features, so this smallest selection stands for `cargo xtask test`.
-        &format!("test {SHARED_FEATURES} --test released"),
+        &format!("test {SHARED_FEATURES} --test empty"),
         &format!("test {SHARED_FEATURES} --package thalweg-broker"),
         &format!("test {SHARED_FEATURES} --package flow-engine"),
     ] {

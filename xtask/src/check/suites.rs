@@ -125,7 +125,7 @@ const COVERED: &str =
     scripts/demo scripts/install.sh scripts/measure- scripts/test
     broker/ consensus/ log/ smartmodule-host/ crates/api/ crates/cli/ crates/cluster/ crates/compat/
     crates/coordinator/ crates/fuzz/ crates/kerberos/ crates/link/ crates/metadata/ crates/planner/
-    crates/released/ crates/replica/ crates/sim/ crates/tiering/ crates/wire-json/
+    crates/replica/ crates/shared-features/ crates/sim/ crates/tiering/ crates/wire-json/
     flow/bench/ flow/worker/src/query/
     ./dev/ ./dialect/ ./guide.rs ./statements/ ./teams/ ./upgrade.rs";
 

@@ -61,7 +61,6 @@ pub struct TopicCodecs {
 
 impl Schemas {
     /// With `has_acls`, the schemas of other topics are not used, since a transform can reveal them.
-    #[doc(hidden)]
     pub fn codecs_of(&self, topic: &str, has_acls: bool) -> TopicCodecs {
         TopicCodecs {
             schemas: self.clone(),

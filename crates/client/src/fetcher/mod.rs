@@ -176,7 +176,6 @@ impl Fetcher {
 
     /// Lets a request wait for a quarter of the time that all partitions have been idle. A new record
     /// ends that wait, but a seek does not.
-    #[doc(hidden)]
     pub fn wait_longer_while_idle(&mut self) {
         self.active_at = Some(Instant::now());
     }

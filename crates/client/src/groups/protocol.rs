@@ -32,7 +32,3 @@ fn parse<M: Message>(bytes: &Bytes) -> Option<M> {
     let version = bytes.first_chunk::<2>().map(|b| i16::from_be_bytes(*b))?;
     M::from_bytes(&bytes.slice(2..), version.min(M::MAX_VERSION)).ok()
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::assigned_partitions as assigned_share;

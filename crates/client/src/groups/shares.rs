@@ -156,7 +156,3 @@ pub async fn alter_offsets(
 
     Ok(())
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{ShareProgress as Stand, alter_offsets as go_on_at, describe_offsets as stands};

@@ -231,7 +231,6 @@ impl Tunnel {
     }
 
     /// As [`Self::connect`], to a worker of this pool.
-    #[doc(hidden)]
     pub async fn connect_to(client: Arc<Client>, pool: &Pool) -> Result<Self> {
         let name = pool.queries_topic();
         let bytes = MESSAGE_BYTES_MAX.to_string();
@@ -333,7 +332,6 @@ impl Listener {
     }
 
     /// As [`Self::open`], for a worker of this pool.
-    #[doc(hidden)]
     pub async fn open_in(client: Arc<Client>, pool: &Pool) -> Result<Option<Self>> {
         let topic = pool.queries_topic();
         if client.find_topic(&topic).await?.is_none() {

@@ -137,7 +137,6 @@ impl Balancer {
     }
 
     /// A line for the log about a move that has just been started, unless the controller skipped it.
-    #[doc(hidden)]
     #[must_use]
     pub fn describe_move(
         &self,

@@ -98,7 +98,6 @@ impl Outgoing {
         Self::seal(Kind::Tell, head, payload)
     }
 
-    #[doc(hidden)]
     pub fn telling(subject: Subject, payload: Bytes) -> Self {
         Self::notification(subject, payload)
     }
@@ -112,7 +111,6 @@ impl Outgoing {
         Self::seal(Kind::Ask, head, payload)
     }
 
-    #[doc(hidden)]
     pub fn asking(subject: Subject, id: u64, payload: Bytes) -> Self {
         Self::request(subject, id, payload)
     }
@@ -135,7 +133,6 @@ impl Outgoing {
 }
 
 /// The frame of a message for a replica, in buffers that the next message reuses.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct ReplicaFrame {
     /// The fixed part and the head.
@@ -204,7 +201,6 @@ pub enum FrameContent {
 }
 
 /// A received frame. One for a replica is decoded at once, so that its head is never copied.
-#[doc(hidden)]
 #[derive(Debug, PartialEq)]
 pub enum Incoming {
     /// A message for a replica, and the length of its frame without the fixed part.

@@ -102,7 +102,6 @@ struct HelloProto {
 }
 
 /// What a node offers for the rest of the connection. Earlier releases offer nothing.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Offer {
     /// If both sides set this, a TLS handshake follows the hellos.
@@ -139,7 +138,6 @@ impl Hello {
     }
 
     /// As [`Self::encode_with`], with the sender's offer.
-    #[doc(hidden)]
     #[must_use]
     pub fn encode_with_offer(
         &self,
@@ -191,7 +189,6 @@ impl Hello {
     }
 
     /// As [`Self::decode_with`], with the sender's offer.
-    #[doc(hidden)]
     pub fn decode_with_offer(bytes: &[u8]) -> Result<(Self, Addresses, Offer), HelloError> {
         let hello = HelloProto::decode(bytes).map_err(|_malformed| HelloError::NoNode)?;
         if !hello.rejection.is_empty() {

@@ -8,11 +8,6 @@ mod identity;
 
 pub use addresses::Addresses;
 pub use frame::{Frame, FrameContent, FrameError, Kind, Outgoing, Subject};
-#[doc(hidden)]
 pub use frame::{Incoming, ReplicaFrame};
 pub use hello::{ConnectionClass, HELLO_BYTES_MAX, Hello, HelloError, MAGIC, Offer, Purpose};
 pub use identity::{ClusterName, Identity, Mismatch};
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{ConnectionClass as Lane, FrameContent as Said};

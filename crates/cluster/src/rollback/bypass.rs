@@ -14,7 +14,6 @@ use super::{Guard, RESPONSE_TIMEOUT_MS, Status};
 impl Guard {
     /// What the replicas do with records that their leaders lack. The caller passes it to the
     /// shard before each [`Self::act`].
-    #[doc(hidden)]
     #[must_use]
     pub fn conflicts(&self, now: Tick) -> Conflicts {
         let is_undecided = self

@@ -17,7 +17,6 @@ use crate::recovery;
 /// replicas, and needs this time to compare its logs with the leaders'.
 pub(super) const RETURN_MS: u64 = 60_000;
 
-#[doc(hidden)]
 impl Guard {
     /// Stops waiting for these nodes while they are absent.
     pub fn give_up(&mut self, nodes: impl IntoIterator<Item = BrokerId>) {

@@ -234,16 +234,14 @@ pub struct StoredHistory {
 
 impl StoredHistory {
     /// Whether the data directory is a copy, or its volume may have been reverted to a snapshot.
-    #[doc(hidden)]
     #[must_use]
-    pub fn may_be_reverted(&self) -> bool {
+    pub(crate) fn may_be_reverted(&self) -> bool {
         self.is_copy || !self.has_stayed_mounted
     }
 
     /// Whether this history of the stopped `node`, or that of a witness, proves a rollback.
-    #[doc(hidden)]
     #[must_use]
-    pub fn shows_rollback(&self, node: BrokerId, witness: &Self) -> bool {
+    pub(crate) fn shows_rollback(&self, node: BrokerId, witness: &Self) -> bool {
         let [own, witness] =
             [self, witness].map(|stored| History::decode(&stored.bytes[..]).unwrap_or_default());
         let seen = witness.sighting(node).filter(|_| !own.starts.is_empty());

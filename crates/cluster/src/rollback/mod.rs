@@ -31,10 +31,8 @@ use self::caching::CachePermits;
 pub use self::history::StoredHistory;
 use self::history::{History, Position, Sighting, Wait};
 use self::hold::NEVER;
-#[doc(hidden)]
 pub use self::hold::{HoldCause, HoldLimits};
 use self::survey::{Response, Responses, Survey};
-#[doc(hidden)]
 pub use self::terms::{term_after_restore, term_of_clock, term_of_election};
 use crate::Follower;
 use crate::local_replicas::awaits_successor;
@@ -364,7 +362,6 @@ impl Guard {
 
     /// Makes terms follow the wall clock, on which the nodes have to agree. A replica continues in
     /// the clock's term if it bypasses a node, or if all volumes may have been reverted.
-    #[doc(hidden)]
     pub fn follow_clock(&mut self) {
         self.follows_clock = true;
     }
@@ -400,7 +397,6 @@ impl Guard {
     }
 
     /// Why the replicas of [`Self::waiting`] wait.
-    #[doc(hidden)]
     #[must_use]
     pub fn cause(&self) -> HoldCause {
         if self.history.may_be_restored() {
@@ -420,7 +416,6 @@ impl Guard {
 
     /// The node of a learner whose longer log is lost if the awaited nodes are. After a proven
     /// rollback there is none, because the voters then keep waiting for those entries.
-    #[doc(hidden)]
     #[must_use]
     pub fn learner_ahead(&self) -> Option<BrokerId> {
         self.learner_ahead
@@ -428,7 +423,6 @@ impl Guard {
     }
 
     /// Until when the replicas of [`Self::waiting`] wait.
-    #[doc(hidden)]
     #[must_use]
     pub fn limits(&self) -> HoldLimits {
         self.limits
@@ -479,8 +473,7 @@ impl Guard {
     }
 
     /// Notes which nodes see the beginning of a clean shutdown.
-    #[doc(hidden)]
-    pub fn begin_stop(&mut self, now: Tick) {
+    pub(crate) fn begin_stop(&mut self, now: Tick) {
         let heard = self.last_status.iter();
         let running = heard.filter(|(_, at)| now < at.after_ms(RUNNING_MS));
         self.history.outlived_by = running.map(|(node, _)| node.0).collect();

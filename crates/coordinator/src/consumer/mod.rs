@@ -246,10 +246,3 @@ pub(crate) fn is_subset(subset: &Partitions, superset: &Partitions) -> bool {
                 .is_some_and(|superset| partitions.is_subset(superset))
     })
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    ClassicMetadata as ClassicAbout, ConsumerAssignment as ConsumerCurrent,
-    ConsumerMetadata as ConsumerAbout, STATIC_LEAVE_EPOCH as AWAY,
-};

@@ -16,7 +16,3 @@ pub(crate) use batch::{build, for_each_record, marker_result};
 pub use effects::{Append, AppendFailure, AppendId, BatchKind, Effects, ReplyToken};
 pub(crate) use table::Table;
 pub(crate) use timers::Timers;
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::BatchKind as Form;

@@ -78,7 +78,6 @@ impl GroupShard {
     }
 
     /// The same, but the group's assignment is computed at most once in the interval.
-    #[doc(hidden)]
     pub fn consumer_heartbeat_batched(
         &mut self,
         now: Now,

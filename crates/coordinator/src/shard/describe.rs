@@ -24,7 +24,6 @@ impl GroupShard {
         Some((group, preferred_assignor(group)))
     }
 
-    #[doc(hidden)]
     pub fn consumers(&self, id: &GroupId) -> Option<(&ConsumerGroup, &'static str)> {
         self.consumer_group(id)
     }

@@ -56,7 +56,6 @@ impl GroupShard {
     }
 
     /// The same, but the group's assignment is computed at most once in the interval.
-    #[doc(hidden)]
     pub fn share_heartbeat_batched(
         &mut self,
         now: Now,
@@ -91,7 +90,6 @@ impl GroupShard {
         initialized.is_some_and(|topic| topic.later.contains(&partition))
     }
 
-    #[doc(hidden)]
     pub fn came_later(&self, id: &GroupId, topic: Uuid, partition: i32) -> bool {
         self.is_added_partition(id, topic, partition)
     }
@@ -102,7 +100,6 @@ impl GroupShard {
         self.modern(id)?.as_share()
     }
 
-    #[doc(hidden)]
     pub fn sharers(&self, id: &GroupId) -> Option<&ShareGroup> {
         self.share_group(id)
     }

@@ -104,7 +104,6 @@ impl GroupShard {
         self.modern(id)?.as_streams()
     }
 
-    #[doc(hidden)]
     pub fn streams(&self, id: &GroupId) -> Option<&StreamsGroup> {
         self.streams_group(id)
     }

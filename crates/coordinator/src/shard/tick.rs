@@ -22,7 +22,6 @@ impl GroupShard {
     }
 
     /// As [`Self::on_tick`], but committed offsets expire by the time `expiry`.
-    #[doc(hidden)]
     pub fn on_tick_expiring(&mut self, now: Now, expiry: Timestamp) -> Effects {
         let (modern_groups, groups, durable, mut step) = self.modern_step(now);
         step.fail_timed_out_requests(groups);

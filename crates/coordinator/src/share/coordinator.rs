@@ -160,7 +160,6 @@ impl ShareStateShard {
         self.write_snapshot(now, token, key, Some((writer, share)))
     }
 
-    #[doc(hidden)]
     pub fn begin(
         &mut self,
         now: Now,
@@ -226,7 +225,6 @@ impl ShareStateShard {
         self.respond(key, token, Ok(state))
     }
 
-    #[doc(hidden)]
     pub fn look(&mut self, token: ReplyToken, key: &ShareKey) -> ShareStateEffects {
         self.describe(token, key)
     }

@@ -26,12 +26,3 @@ pub use partition::{
 };
 pub use record::{ShareRecord, ShareUpdate};
 pub use state::{DeliveryRange, DeliveryState, ShareChanges, ShareKey, ShareState, StoredShare};
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    AcknowledgeType as Verdict, AcquireRequest as Acquire, DeliveryRange as Delivered,
-    InitializedTopic as ReadTopic, InitializedTopics as ReadTopics, ScannedRange as Seen,
-    ShareAssignment as SharerCurrent, ShareMember as Sharer, ShareMemberMetadata as SharerAbout,
-    SharePartitionConfig as ShareRules, WriterEpochs as Writer,
-};

@@ -90,7 +90,6 @@ impl DeliveryState {
         }
     }
 
-    #[doc(hidden)]
     pub fn number(self) -> i8 {
         self.code()
     }
@@ -105,7 +104,6 @@ impl DeliveryState {
         }
     }
 
-    #[doc(hidden)]
     pub fn numbered(number: i8) -> Self {
         Self::from_code(number)
     }
@@ -146,7 +144,6 @@ impl StoredShare {
         }
     }
 
-    #[doc(hidden)]
     pub fn with(&self, changes: &ShareChanges) -> Self {
         self.with_changes(changes)
     }

@@ -133,7 +133,6 @@ impl DurableState {
         self.pending_txn_offsets.contains(group, key)
     }
 
-    #[doc(hidden)]
     pub fn is_undecided(&self, group: &GroupId, key: &(TopicName, PartitionIndex)) -> bool {
         self.has_pending_txn_offset(group, key)
     }
@@ -171,7 +170,6 @@ impl DurableState {
         self.modern.get(group)?.as_consumer()
     }
 
-    #[doc(hidden)]
     pub fn consumers(&self, group: &GroupId) -> Option<&ConsumerGroup> {
         self.consumer_group(group)
     }

@@ -343,10 +343,3 @@ impl StreamsGroup {
             .map(|(id, _)| id)
     }
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    PartitionsByTopic as Places, StreamsAssignment as StreamsCurrent, StreamsMember as Streamer,
-    StreamsMemberMetadata as StreamsAbout, StringMap as Texts,
-};

@@ -72,7 +72,6 @@ impl TransactionShard {
         step.effects
     }
 
-    #[doc(hidden)]
     pub fn marked(
         &mut self,
         now: Now,

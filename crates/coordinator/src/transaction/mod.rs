@@ -33,7 +33,3 @@ pub use messages::{
 };
 pub use record::{ClientVersion, NamedPartition, Transaction, TransactionRecord, TransactionState};
 pub use shard::{TransactionEffects, TransactionShard};
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{ProducerIdAndEpoch as Identity, TransactionResult as Ending};

@@ -139,7 +139,6 @@ impl TransactionState {
         }
     }
 
-    #[doc(hidden)]
     pub fn ending(self) -> Option<TransactionResult> {
         self.txn_result()
     }

@@ -22,7 +22,6 @@ impl TransactionShard {
     }
 
     /// As [`Self::on_tick`], but transactional ids expire by the time `expiry`.
-    #[doc(hidden)]
     pub fn on_tick_expiring(&mut self, now: Now, expiry: Timestamp) -> TransactionEffects {
         let mut step = self.step(now);
         step.fail_timed_out_requests();

@@ -146,7 +146,3 @@ fn kind(bytes: &[u8]) -> Result<Kind, KeystoreError> {
         Err(KeystoreError::Unknown)
     }
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::system_certificates as of_this_machine;

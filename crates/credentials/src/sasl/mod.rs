@@ -105,10 +105,3 @@ pub fn constant_time_eq(one: &[u8], other: &[u8]) -> bool {
     let key = Key::new(HMAC_SHA256, b"same");
     verify(&key, one, sign(&key, other).as_ref()).is_ok()
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    BEARER_ERROR_ACK as UNDERSTOOD, BearerMessage as Shown, bearer_message as show,
-    constant_time_eq as is_same,
-};

@@ -201,7 +201,6 @@ impl ScramFirst {
         (server_first, server)
     }
 
-    #[doc(hidden)]
     pub fn answer(
         self,
         mechanism: Mechanism,

@@ -221,7 +221,6 @@ pub fn client(
 ///
 /// # Errors
 /// The identity is unusable.
-#[doc(hidden)]
 pub fn unverified_client(identity: Option<Identity>) -> Result<Arc<ClientConfig>, TlsError> {
     let provider = provider();
     let truststore = Truststore::new(Vec::new(), RootCertStore::empty(), &provider);
@@ -261,7 +260,3 @@ pub fn trusting_nothing() -> ClientConfig {
         .with_root_certificates(RootCertStore::empty())
         .with_no_client_auth()
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{ListenerOptions as Demands, ServerVerification as ServerProof};

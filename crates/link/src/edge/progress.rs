@@ -153,7 +153,6 @@ impl Progress {
         }
     }
 
-    #[doc(hidden)]
     pub fn doubt(&mut self) {
         self.on_request_failed();
     }

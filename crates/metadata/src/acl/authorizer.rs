@@ -107,7 +107,6 @@ impl Acls {
         found
     }
 
-    #[doc(hidden)]
     pub fn decide(
         &self,
         requester: &Requester<'_>,

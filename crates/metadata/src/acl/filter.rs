@@ -54,7 +54,6 @@ impl AclFilter {
         })
     }
 
-    #[doc(hidden)]
     pub fn numbered(resource: i8, pattern: i8, operation: i8, permission: i8) -> Option<Self> {
         Self::from_codes(resource, pattern, operation, permission)
     }
@@ -76,7 +75,6 @@ impl AclFilter {
             && field_matches(self.permission.as_ref(), &acl.permission)
     }
 
-    #[doc(hidden)]
     pub fn takes(&self, acl: &Acl) -> bool {
         self.matches(acl)
     }

@@ -91,7 +91,3 @@ fn host_matches(host: &str, address: IpAddr) -> bool {
         _ => false,
     }
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::Requester as Asker;

@@ -85,7 +85,6 @@ impl<'a> ConfigLayers<'a> {
         self.static_configs
     }
 
-    #[doc(hidden)]
     pub fn start(&self) -> &'a StaticConfigs {
         self.static_configs()
     }

@@ -48,7 +48,3 @@ pub use topic::{
 };
 pub use topic_rules::check_topic;
 pub use value::ConfigValue;
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{UnmetRequirement as Unmet, unmet_requirements as unmet};

@@ -8,7 +8,6 @@ use super::list;
 use crate::image::ConfigMap;
 
 /// Whether a broker key, with or without a listener's prefix, configures TLS or SASL.
-#[doc(hidden)]
 #[must_use]
 pub fn is_security_setting(name: &str) -> bool {
     let prefixes = ["ssl.", "sasl.", "connections.max.reauth.ms"];

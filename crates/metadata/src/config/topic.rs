@@ -137,7 +137,6 @@ impl ConfigLayers<'_> {
     /// Some topics are always synced, because other durable state depends on their records. These
     /// are the topics whose names begin with an underscore, which hold the state of coordinators,
     /// the registry and jobs, and those with produce transforms.
-    #[doc(hidden)]
     #[must_use]
     pub fn caches_writes(&self, name: &str) -> bool {
         let overrides = self.image().configs(&ConfigResource::Topic(name.into()));

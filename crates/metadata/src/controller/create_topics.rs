@@ -89,7 +89,6 @@ const CLUSTER_METADATA: &str = "__cluster_metadata";
 impl CreateTopics {
     /// Divides the command into some of about `partitions_max` partitions. It stays whole if it has a
     /// fault that only the whole shows.
-    #[doc(hidden)]
     #[must_use]
     pub fn into_slices(self, default_partitions: i64, partitions_max: usize) -> Vec<Self> {
         let (unique, duplicates) = split_duplicates(&self.topics);

@@ -149,10 +149,3 @@ impl<'a> Controller<'a> {
         Self { full, ..self }
     }
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    MaintenanceCounts as Upkeep, PartitionIncrease as MorePartitions,
-    PartitionReassignment as Move, ReassignmentCompleted as Settled,
-};

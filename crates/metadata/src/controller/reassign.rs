@@ -67,7 +67,6 @@ impl Controller<'_> {
     }
 
     /// As [`Self::reassign_partitions`], and keeps the balancer from reversing the reassignments.
-    #[doc(hidden)]
     #[must_use]
     pub fn reassign_and_pin(
         &self,

@@ -35,7 +35,6 @@ impl Refusal {
         }
     }
 
-    #[doc(hidden)]
     pub fn bare(code: ErrorCode) -> Self {
         Self::from_code(code)
     }

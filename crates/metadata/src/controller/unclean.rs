@@ -42,7 +42,6 @@ impl Controller<'_> {
     }
 
     /// As [`Self::elect_unclean`], where `term_after` derives each new term from the highest known one.
-    #[doc(hidden)]
     #[must_use]
     pub fn elect_unclean_with(
         &self,

@@ -169,7 +169,6 @@ impl MetadataImage {
         &self.reassigning
     }
 
-    #[doc(hidden)]
     pub fn moving(&self) -> &BTreeSet<TopicPartition> {
         self.reassigning()
     }
@@ -211,7 +210,3 @@ impl MetadataImage {
         self.producer_id_next
     }
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{ReassignmentState as Moves, node_of_replica as home_of};

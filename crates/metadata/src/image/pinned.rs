@@ -29,7 +29,6 @@ fn record(name: Text, level: i16) -> MetadataRecord {
 
 impl MetadataImage {
     /// Whether an operator has chosen the brokers of this partition.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_pinned(&self, id: TopicPartition) -> bool {
         let (name, bit) = mark_of(id);

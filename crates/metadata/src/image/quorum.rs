@@ -81,7 +81,6 @@ impl Quorum {
         self.members().map(|(node, member)| (member.replica, node))
     }
 
-    #[doc(hidden)]
     pub fn homes(&self) -> impl Iterator<Item = (ReplicaId, BrokerId)> {
         self.replica_nodes()
     }

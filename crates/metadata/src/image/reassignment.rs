@@ -36,7 +36,6 @@ impl PartitionImage {
         state.map_or(&self.replicas, |state| &state.founders)
     }
 
-    #[doc(hidden)]
     pub fn founders(&self) -> &[Replica] {
         self.initial_voters()
     }
@@ -49,7 +48,6 @@ impl PartitionImage {
         self.replicas.get(..wanted).unwrap_or(&self.replicas)
     }
 
-    #[doc(hidden)]
     pub fn wanted(&self) -> &[Replica] {
         self.target_replicas()
     }
@@ -61,14 +59,12 @@ impl PartitionImage {
         state.map_or(&self.replicas, |state| &state.settled)
     }
 
-    #[doc(hidden)]
     pub fn settled(&self) -> &[Replica] {
         self.settled_replicas()
     }
 
     /// How many replicas are in sync when nothing is wrong. Those that a reassignment adds do not
     /// count until it has ended (KIP-352).
-    #[doc(hidden)]
     #[must_use]
     pub fn replication_factor(&self) -> usize {
         self.target_replicas()
@@ -99,7 +95,6 @@ impl PartitionImage {
         Some(state.number)
     }
 
-    #[doc(hidden)]
     pub fn moving(&self) -> Option<u32> {
         self.active_reassignment()
     }

@@ -47,7 +47,6 @@ impl DelegationTokenSet {
         self.ends_ms.min(self.last_ms) < now_ms
     }
 
-    #[doc(hidden)]
     pub fn is_over(&self, now_ms: i64) -> bool {
         self.is_expired(now_ms)
     }

@@ -39,7 +39,6 @@ pub struct HttpSettings {
     pub listeners: Vec<HttpListener>,
     /// Where requests need no credentials.
     pub anonymous_access: AnonymousHttp,
-    #[doc(hidden)]
     pub anonymous: Option<bool>,
     /// Public host names, in lower case.
     pub hosts: Vec<String>,

@@ -34,7 +34,6 @@ impl Protocol {
         i16::from(self.has_tls) + 2 * i16::from(self.has_login)
     }
 
-    #[doc(hidden)]
     pub fn number(self) -> i16 {
         self.wire_code()
     }
@@ -58,7 +57,6 @@ impl Endpoint {
         matches!(self.host.as_str(), "" | "0.0.0.0" | "::")
     }
 
-    #[doc(hidden)]
     pub fn is_any(&self) -> bool {
         self.is_wildcard()
     }

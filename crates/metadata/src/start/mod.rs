@@ -31,7 +31,6 @@ pub use own::{
 };
 pub use problem::Problem;
 pub use quorum::{QuorumSettings, Seed, quorum_settings};
-#[doc(hidden)]
 pub use resources::io_uring_enabled;
 pub use resources::{ResourceSettings, resource_settings};
 pub use settings::{DATA_DEFAULT, Origin, Setting, Settings};
@@ -41,12 +40,4 @@ pub use thalweg_model::{encoding, properties};
 pub(crate) use tiered::SYSTEM as TIERED_SYSTEM;
 pub use tiered::{
     BUCKET as TIERED_BUCKET, Secret, TieredSettings, tiered_settings, tiered_warnings,
-};
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    FLUVIO_DEFAULT_LISTENERS as FLUVIO_DOORS, InitialTopic as FirstTopic, cross_check as across,
-    initial_topics as first_topics, is_thalweg_secret as is_own_secret,
-    thalweg_default as own_default, tiered_warnings as tiered_doubts,
 };

@@ -58,7 +58,6 @@ pub fn resource_settings(settings: &Settings) -> Result<ResourceSettings, Proble
 ///
 /// # Errors
 /// The setting is not a boolean.
-#[doc(hidden)]
 pub fn io_uring_enabled(settings: &Settings) -> Result<bool, Problem> {
     let text = settings.get(IO_URING).unwrap_or_default().trim();
     text.to_ascii_lowercase().parse().map_err(|_malformed| {

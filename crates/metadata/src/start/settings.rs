@@ -183,7 +183,6 @@ impl Settings {
         warnings
     }
 
-    #[doc(hidden)]
     pub fn doubts(&self) -> Vec<String> {
         self.warnings()
     }

@@ -91,7 +91,6 @@ impl BatchBuilder {
         self.records.len()
     }
 
-    #[doc(hidden)]
     pub fn plain_bytes(&self) -> usize {
         self.uncompressed_bytes()
     }

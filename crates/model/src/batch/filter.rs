@@ -348,7 +348,6 @@ impl StoredBatch {
         Ok(())
     }
 
-    #[doc(hidden)]
     pub fn heads(&self, visit: impl FnMut(&RecordHead<'_>)) -> Result<(), WalkError> {
         self.for_each_head(visit)
     }

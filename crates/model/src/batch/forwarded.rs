@@ -118,7 +118,6 @@ impl StoredBatch {
         Self::new(header, bytes.freeze())
     }
 
-    #[doc(hidden)]
     pub fn arrived(&self, base: Offset, arrival: Timestamp, kind: TimestampType) -> Self {
         self.restamped_for_core(base, arrival, kind)
     }

@@ -60,7 +60,6 @@ impl Unpacked {
         })
     }
 
-    #[doc(hidden)]
     pub fn within(header: &BatchHeader, payload: Bytes, limit: usize) -> Result<Self, RecordError> {
         Self::with_limit(header, payload, limit)
     }
@@ -83,7 +82,6 @@ impl Unpacked {
         &self.uncompressed
     }
 
-    #[doc(hidden)]
     pub fn plain(&self) -> &Bytes {
         self.uncompressed()
     }
@@ -199,7 +197,6 @@ impl<'a> Records<'a> {
 
 impl<'a> Headers<'a> {
     /// Encodes the headers of a record that is not in a batch, into `buffer`.
-    #[doc(hidden)]
     pub fn encode<'h>(
         headers: impl Iterator<Item = (&'h [u8], Option<&'h [u8]>)>,
         buffer: &'a mut Vec<u8>,

@@ -72,7 +72,6 @@ impl BatchSummary {
         })
     }
 
-    #[doc(hidden)]
     pub fn of(batch: &[u8], decompresses: bool, record_bytes_max: u64) -> Option<Self> {
         Self::compute(batch, decompresses, record_bytes_max)
     }
@@ -92,7 +91,6 @@ impl RecordsSummary {
         newest.map_or(Timestamp::NONE, |it| it.max(Timestamp::NONE))
     }
 
-    #[doc(hidden)]
     pub fn newest(&self) -> Timestamp {
         self.max_timestamp()
     }

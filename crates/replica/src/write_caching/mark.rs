@@ -72,7 +72,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// Whether releases without a write cache would refuse the directory.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_cache_mark(&self) -> bool {
         self.manifest.has_cache_mark()

@@ -178,7 +178,6 @@ impl<D: Disk> WriteCaching<D> {
 
 impl<D: Disk> Shard<D> {
     /// Turns a replica's write caching on or off.
-    #[doc(hidden)]
     pub fn set_write_caching(&mut self, group: GroupId, limits: Option<CacheLimits>) {
         self.caching.enabled.remove(&group);
         if let Some(replica) = self.replicas.get_mut(&group) {
@@ -189,7 +188,6 @@ impl<D: Disk> Shard<D> {
     }
 
     /// The replicas whose write caching is on.
-    #[doc(hidden)]
     #[must_use]
     pub fn caching_groups(&self) -> &BTreeSet<GroupId> {
         &self.caching.enabled
@@ -197,20 +195,17 @@ impl<D: Disk> Shard<D> {
 
     /// Sets which replicas may cache, and with which nodes. The caller has stored that durably, so
     /// that it knows after a power loss for whom they must wait. A sole voter needs no permission.
-    #[doc(hidden)]
     pub fn permit_caching(&mut self, scope: CacheScope) {
         self.caching.changed.extend(&scope.groups);
         self.caching.permitted = scope;
     }
 
     /// Ends write caching before a shutdown, so that the syncs catch up.
-    #[doc(hidden)]
     pub fn stop_caching(&mut self) {
         self.caching.is_stopped = true;
     }
 
     /// Whether any entry is only in the write cache.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_unsynced_cache(&self) -> bool {
         self.caching.unsynced.iter().any(|&run| {
@@ -220,14 +215,12 @@ impl<D: Disk> Shard<D> {
     }
 
     /// How many entries were put into the write cache, and how many of the first are durable now.
-    #[doc(hidden)]
     #[must_use]
     pub fn cache_counts(&self) -> (u64, u64) {
         self.caching.cache.counts()
     }
 
     /// How many batches were acknowledged from write caches since the shard was opened.
-    #[doc(hidden)]
     #[must_use]
     pub fn cached_acknowledgements(&self) -> u64 {
         self.caching.acknowledgements

@@ -210,7 +210,6 @@ impl<D: Disk> Shard<D> {
 
     /// Whether the write cache could not be read when the shard was opened, so that its entries may
     /// be lost as after a power loss.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_cache_unreadable(&self) -> bool {
         self.caching.is_unreadable

@@ -6,7 +6,6 @@ use super::known::recorded_run;
 use super::run_kinds::{RunKind, run_kinds_for};
 
 /// Any defect of the bank.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub enum Bug {
     /// A defect that 0.4.0 had.

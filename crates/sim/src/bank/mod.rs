@@ -8,9 +8,7 @@ mod known;
 mod run_kinds;
 mod search;
 
-#[doc(hidden)]
 pub use bug::Bug;
 pub use known::is_known;
-#[doc(hidden)]
 pub use search::search_bug;
 pub use search::{Found, Search, search};

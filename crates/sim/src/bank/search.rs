@@ -43,7 +43,6 @@ pub fn search(defect: Defect, options: Search) -> Option<Found> {
 }
 
 /// Like [`search`], for any defect.
-#[doc(hidden)]
 #[must_use]
 pub fn search_bug(defect: Bug, options: Search) -> Option<Found> {
     let known = recorded_run(defect.name()).filter(|_| options.known_first);

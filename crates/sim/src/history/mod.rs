@@ -36,7 +36,3 @@ pub fn check(history: &[Operation]) -> Vec<InvariantViolation> {
     violations.dedup();
     violations
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::InvariantViolation as Broken;

@@ -197,7 +197,6 @@ fn name_or_config<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Topic, D
 }
 
 impl Meta {
-    #[doc(hidden)]
     pub fn check(&self) -> Result<(), String> {
         let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
         let dead_letters = self.dead_letter_topic.as_deref();
@@ -290,13 +289,11 @@ impl Meta {
     }
 
     /// Whether the file limits how long its topics keep records.
-    #[doc(hidden)]
     pub fn limits_retention(&self) -> bool {
         self.topic.retention.time.is_some() || self.topic.partition.max_size.is_some()
     }
 
     /// Creates the dead-letter topic, if the file names one that is missing.
-    #[doc(hidden)]
     pub async fn create_dead_letter_topic(&self, client: &Client) -> Result<()> {
         if let Some(name) = &self.dead_letter_topic {
             self.ensure_topic(client, name, 1, &[]).await?;
@@ -306,7 +303,6 @@ impl Meta {
 
     /// Creates a topic like `meta.topic` unless it exists, and returns its id. The file's settings
     /// override the `defaults`.
-    #[doc(hidden)]
     pub async fn create_topic(
         &self,
         client: &Client,

@@ -82,7 +82,6 @@ impl TransformSpec {
             .collect()
     }
 
-    #[doc(hidden)]
     pub fn check(&self) -> Result<(), String> {
         let parameters = self.parameters(None)?;
         if parameters.values().any(|value| value.contains("${{")) {

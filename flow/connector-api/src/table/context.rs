@@ -29,14 +29,12 @@ pub struct Context {
 impl Context {
     /// The memory for the staged rows, keys and deletes of each Iceberg table. Together they take
     /// at most a quarter of the job's budget.
-    #[doc(hidden)]
     pub fn table_bytes(&self) -> usize {
         4 * self.input_bytes
     }
 
     /// Few enough to stay in the CPU cache, or enough to be worth sharing among threads. A chunk
     /// and its results are in memory at once, so a small limit gives small ones.
-    #[doc(hidden)]
     pub fn chunk_rows(&self) -> usize {
         match self.threads {
             1 => 512,

@@ -16,5 +16,4 @@ pub use context::Context;
 pub use options::{CHECKPOINT_INTERVAL, MACHINE_ZONE, TypedOptions, machine_zone};
 pub use sink::{Sink, TableStatus};
 pub use source::{Availability, Emit, PartitionOffsets, RepairStep, Source, StoredKeys};
-#[doc(hidden)]
 pub use source::{CommitNumbers, Cut, Intake, Transactional};

@@ -17,17 +17,14 @@ pub trait Sink {
         Ok(())
     }
     /// Makes it warn of each row that its destination refuses, and go on.
-    #[doc(hidden)]
     fn skip_refused_rows(&mut self) {}
     /// Takes rows of the current epoch.
     fn write(&mut self, rows: Vec<Row>) -> Result<()>;
     /// Returns an encoder for one of the job's threads, if the sink can take rows in that form.
-    #[doc(hidden)]
     fn encoder(&self) -> Option<Encoder> {
         None
     }
     /// Takes rows of the current epoch from one of its [encoders](Self::encoder).
-    #[doc(hidden)]
     fn write_encoded(&mut self, _rows: Encoded) -> Result<()> {
         unreachable!("the sink has no encoder")
     }
@@ -40,7 +37,6 @@ pub trait Sink {
     /// Frees the memory of the rows so far, in the middle of an epoch that is too large for it.
     /// What it adds to `part` is sent at once, and committed with the next flush. Readers see none
     /// of the rows before that, if the destination has transactions.
-    #[doc(hidden)]
     fn spill(&mut self, part: &mut Epoch) -> Result<()> {
         self.flush(part)
     }

@@ -29,7 +29,6 @@ pub type PartitionOffsets = BTreeMap<String, i64>;
 pub type Emit<'a> = dyn FnMut(Vec<Row>) -> Result<()> + 'a;
 
 /// Takes the rows of one read, and lends the job's threads to the source.
-#[doc(hidden)]
 pub trait Intake {
     /// Returns the job's engine, with the source's index and the time for [`Engine::prepare`].
     fn engine(&mut self) -> Option<(&mut Engine, (usize, i64))>;
@@ -63,7 +62,6 @@ impl Intake for &mut Emit<'_> {
 }
 
 /// What a source needs of its job to repair the rows that it has emitted.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RepairStep {
     /// The job calls [`Source::compare`].
@@ -74,7 +72,6 @@ pub enum RepairStep {
 }
 
 /// The keys of a source for which the job's state has a row.
-#[doc(hidden)]
 pub struct StoredKeys<'a> {
     /// The columns of the source that make up a key.
     pub columns: Vec<usize>,
@@ -87,11 +84,9 @@ pub struct StoredKeys<'a> {
 }
 
 /// A commit number for each database source, by the id of that source.
-#[doc(hidden)]
 pub type CommitNumbers = BTreeMap<u64, u64>;
 
 /// What the rows that a source has emitted amount to. A job goes by the greatest of its sources.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cut {
     /// They are a state that the table has had, as far as the source can tell.
@@ -109,7 +104,6 @@ pub enum Cut {
 ///
 /// The job reads in rounds. It admits the same commits in all its sources, and reads until none of
 /// them is in the round any more.
-#[doc(hidden)]
 pub trait Transactional {
     /// Returns the source id and the number of the last commit that was read in each partition.
     fn last_commits(&self) -> Vec<(u64, u64)>;
@@ -144,7 +138,6 @@ pub trait Source {
     /// Emits the next rows of a partition that is ready.
     fn read(&mut self, partition: usize, emit: &mut Emit<'_>) -> Result<()>;
     /// Reads like [`Self::read`], and may decode on the job's threads.
-    #[doc(hidden)]
     fn read_into(&mut self, partition: usize, intake: &mut dyn Intake) -> Result<()> {
         self.read(partition, &mut |rows| intake.push(rows))
     }
@@ -158,67 +151,56 @@ pub trait Source {
     fn hold_at(&mut self, _offsets: Option<PartitionOffsets>) {}
 
     /// Returns the offset of a row of the last [read](Self::read), counted over all its chunks.
-    #[doc(hidden)]
     fn offset_of(&self, _row: usize) -> Option<i64> {
         None
     }
 
     /// Returns what the job must do before it reads on.
-    #[doc(hidden)]
     fn due_repair(&self) -> Option<RepairStep> {
         None
     }
 
     /// Starts to compare the job's rows with the table. The next reads emit the difference.
-    #[doc(hidden)]
     fn compare(&mut self, _stored: Option<StoredKeys<'_>>) -> Result<()> {
         Ok(())
     }
 
     /// Learns that a replay has corrected the job's sinks, or why it could not.
-    #[doc(hidden)]
     fn on_replayed(&mut self, _outcome: Result<(), String>) -> Result<()> {
         Ok(())
     }
 
     /// Returns the source if its records can name their commits.
-    #[doc(hidden)]
     fn transactional(&mut self) -> Option<&mut dyn Transactional> {
         None
     }
 
     /// Lets a new source leave out the changes that later ones supersede. It precedes all reads.
     /// Unless the job needs old rows, the source may also leave those out of all further changes.
-    #[doc(hidden)]
     fn start_from_current_rows(&mut self, _needs_old_rows: bool) {}
 
     /// Returns what the rows so far amount to.
-    #[doc(hidden)]
     fn cut(&self) -> Cut {
         Cut::Whole
     }
 
     /// Finds out whether the columns still have these source types, with which a view was planned.
     /// It precedes each commit, and [`Self::incomplete`] tells the result.
-    #[doc(hidden)]
     fn check_definition(&mut self, _planned: &[(String, String)]) -> Result<()> {
         Ok(())
     }
 
     /// Says what the job is doing while its results are incomplete. The table's name follows.
-    #[doc(hidden)]
     fn incomplete(&self) -> Option<&'static str> {
         None
     }
 
     /// Returns the losses by compaction that could be neither repaired nor ruled out.
-    #[doc(hidden)]
     fn suspected_losses(&self) -> Vec<String> {
         Vec::new()
     }
 
     /// Returns the offset of the record that the last read has failed to decode.
-    #[doc(hidden)]
     fn bad_offset(&self) -> Option<i64> {
         None
     }

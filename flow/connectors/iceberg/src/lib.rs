@@ -8,10 +8,8 @@ mod files;
 mod maintain;
 pub mod read;
 pub mod schema;
-#[doc(hidden)]
 pub mod sql_table;
 pub mod storage;
 pub mod topic;
-#[doc(hidden)]
 pub mod topic_job;
 pub mod write;

@@ -3,7 +3,6 @@
 //! This crate is internal to the worker, and its interface can change in any release.
 
 pub mod client;
-#[doc(hidden)]
 pub mod reconcile;
 pub mod sink;
 pub mod source;

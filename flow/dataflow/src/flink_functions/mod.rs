@@ -37,7 +37,6 @@ pub struct PinnedFunctions {
 
 impl PinnedFunctions {
     /// Identifies the contents of the jars and Python files.
-    #[doc(hidden)]
     pub fn digest(&self) -> u64 {
         flow_plan::digest(&Vec::from_iter(self.files.values()))
     }

@@ -354,7 +354,6 @@ impl Engine {
 
     /// Promises that the caller [resumes](Self::resume) the engine between its reads. Pushes then
     /// leave periodic watermarks where they are, so that no row arrives in the middle of a release.
-    #[doc(hidden)]
     pub fn advance_between_reads(&mut self) {
         self.advances_between_reads = true;
     }
@@ -425,7 +424,6 @@ impl Engine {
     }
 
     /// Shows the rows of the sources to `inspect` before any operator gets them, on any of the threads.
-    #[doc(hidden)]
     pub fn inspect_with(&mut self, inspect: Box<Inspect>) {
         self.inspect = inspect;
     }
@@ -543,7 +541,6 @@ impl Engine {
 
     /// Packs the least used small keys into about their stored size, until the other small keys take
     /// at most `target_bytes`. Call it only between epochs. The store may lag behind.
-    #[doc(hidden)]
     pub fn pack(&mut self, target_bytes: usize) {
         let census = self.census(Purpose::Pack);
         if census.bytes() > target_bytes {
@@ -552,13 +549,11 @@ impl Engine {
     }
 
     /// Returns the memory of the filter of evicted keys.
-    #[doc(hidden)]
     pub fn filter_bytes(&self) -> usize {
         self.filter.as_ref().map_or(0, |_| self.filter_bytes)
     }
 
     /// Whether the passing of time alone may give it work.
-    #[doc(hidden)]
     pub fn follows_clock(&self) -> bool {
         let mut operators = self.stages.iter().flat_map(|stage| &stage.keyed);
         self.services.is_some() || operators.any(KeyedOperator::has_clock_timers)
@@ -566,7 +561,6 @@ impl Engine {
 
     /// Whether a decimal has [lost digits](flow_model::exact::has_lost_digits) that PostgreSQL keeps,
     /// since the start of this engine.
-    #[doc(hidden)]
     pub fn has_lost_digits(&self) -> bool {
         let mut operators = self.stages.iter().flat_map(|stage| &stage.keyed);
         self.stages.iter().any(|it| it.context.has_lost_digits)
@@ -575,7 +569,6 @@ impl Engine {
     }
 
     /// Whether a [late total](Plan::has_late_total) may be missing from the results of the last epoch.
-    #[doc(hidden)]
     pub fn may_lack_total(&self) -> bool {
         let mut operators = self.stages.iter().flat_map(|stage| &stage.keyed);
         self.plan.has_late_total() && operators.any(KeyedOperator::lacks_groups)
@@ -613,20 +606,17 @@ impl Engine {
     }
 
     /// Keeps the watermark of a source from passing `time`, which an earlier run had reached.
-    #[doc(hidden)]
     pub fn limit_watermark(&mut self, source: usize, time: i64) {
         self.sources[source].limit = time;
     }
 
     /// Advances the watermark of a source to at least `time`, with the next push or epoch.
-    #[doc(hidden)]
     pub fn raise_watermark(&mut self, source: usize, time: i64) {
         let source = &mut self.sources[source];
         source.current = source.current.max(time);
     }
 
     /// Returns the last row of a source's latest push that has advanced its partition's watermark.
-    #[doc(hidden)]
     pub fn leading_row(&self, source: usize) -> Option<usize> {
         self.sources[source].leading_row
     }

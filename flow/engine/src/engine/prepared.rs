@@ -99,19 +99,16 @@ fn round_rows_max(plan: &Plan) -> usize {
 
 impl Engine {
     /// Returns about the number of rows that the next round of a source takes.
-    #[doc(hidden)]
     pub fn round_rows(&self, source: usize) -> usize {
         self.round_rows[source]
     }
 
     /// Lets the next round of a source end as soon as it can after this many rows.
-    #[doc(hidden)]
     pub fn shorten_round(&mut self, source: usize, rows: usize) {
         self.round_rows[source] = rows.clamp(1, self.round_rows[source]);
     }
 
     /// Whether the rows of a source can be [prepared](Self::prepare).
-    #[doc(hidden)]
     pub fn can_prepare(&self, source: usize) -> bool {
         let (node, watermark) = source_node(&self.plan, source);
         self.segments[node].is_some()
@@ -125,7 +122,6 @@ impl Engine {
     ///
     /// Returns the result of each task, and the chunks for [`Self::push_prepared`]. It must be given
     /// them with the same `now_ms`, before any other input. Chunks that are dropped have no effect.
-    #[doc(hidden)]
     pub fn prepare<Decoder: Send, Task: Send, R: Send>(
         &mut self,
         at: (usize, i64),
@@ -183,7 +179,6 @@ impl Engine {
     /// The results are those of [`Self::push`]. The caller takes the output before the next round.
     ///
     /// The row of an error counts from the first row of this round.
-    #[doc(hidden)]
     pub fn push_prepared(
         &mut self,
         (source, now_ms): (usize, i64),

@@ -43,13 +43,11 @@ pub(super) struct Settling {
 
 impl Engine {
     /// Says what the rows that were pushed so far amount to, until the next call.
-    #[doc(hidden)]
     pub fn set_input(&mut self, input: InputState) {
         self.settling.input = input;
     }
 
     /// Ends a commit. The caller [resumes](Self::resume) the engine while it is releasing.
-    #[doc(hidden)]
     pub fn settle(&mut self) {
         if !self.settling.is_running && !self.is_settled() {
             self.settling = Settling {
@@ -62,20 +60,17 @@ impl Engine {
     }
 
     /// Whether each view has the results of all rows, or has an [error](Self::blocking_error).
-    #[doc(hidden)]
     pub fn is_settled(&self) -> bool {
         self.results().all(|it| !it.is_pending)
     }
 
     /// Whether the sinks of views have only a part of a commit's change.
-    #[doc(hidden)]
     pub fn is_partial(&self) -> bool {
         self.settling.has_output
     }
 
     /// Returns why the query of a view fails for the current rows. The view keeps its last results
     /// until those rows are corrected.
-    #[doc(hidden)]
     pub fn blocking_error(&self) -> Option<String> {
         self.results().find_map(|it| it.error.clone())
     }

@@ -53,14 +53,12 @@ pub(super) fn with_watermarks(rows: Vec<Event>, watermarks: Vec<Event>) -> Vec<E
 
 impl Engine {
     /// Returns the job's threads.
-    #[doc(hidden)]
     pub fn crew(&self) -> &Crew {
         &self.crew
     }
 
     /// Lets each thread encode rows for a sink, if `make` gives encoders. The caller then takes
     /// [those rows](Self::take_encoded) before the [others](Self::take_output).
-    #[doc(hidden)]
     pub fn encode_with(&mut self, sink: usize, make: &dyn Fn() -> Option<Encoder>) {
         for lane in &mut self.lanes {
             lane.encoders[sink] = make();
@@ -68,7 +66,6 @@ impl Engine {
     }
 
     /// Takes the encoded chunks for a sink, each with its number of rows.
-    #[doc(hidden)]
     pub fn take_encoded(&mut self, sink: usize) -> Vec<(usize, Encoded)> {
         std::mem::take(&mut self.encoded[sink])
     }

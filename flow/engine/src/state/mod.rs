@@ -28,7 +28,6 @@ use flow_model::{Value, codec};
 pub(crate) use name::Name;
 pub(crate) use slots::{Place, Slots};
 pub(crate) use sorted::{Sorted, key_length};
-#[doc(hidden)]
 pub use store::key_prefix;
 pub(crate) use store::{Backing, ENTRY_TABLE, INDEX_TABLE};
 pub use store::{Changes, EmptyStore, Store, StoreError};

@@ -66,7 +66,6 @@ pub trait Store: Send + Sync {
     }
 
     /// Visits the position and the value of each of these keys, which ascend.
-    #[doc(hidden)]
     fn get_many(
         &self,
         keys: &[&[u8]],
@@ -79,7 +78,6 @@ pub trait Store: Send + Sync {
     }
 
     /// Scans each of these ranges, which ascend. `visit` also gets the position of the range.
-    #[doc(hidden)]
     #[expect(clippy::type_complexity, reason = "an alias would be a public name")]
     fn scan_many(
         &self,
@@ -124,7 +122,6 @@ pub struct Changes {
 
 impl Changes {
     /// Appends a change whose key is given in parts.
-    #[doc(hidden)]
     pub fn push(&mut self, key: &[&[u8]], value: Option<&[u8]>) {
         let key_length: usize = key.iter().map(|part| part.len()).sum();
         let length = key_length + value.map_or(0, <[u8]>::len);

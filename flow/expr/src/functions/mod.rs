@@ -133,7 +133,6 @@ pub fn function_names() -> Vec<&'static str> {
 }
 
 /// Returns the names of the functions that the engine for queries lacks.
-#[doc(hidden)]
 pub fn stream_function_names() -> impl Iterator<Item = &'static str> {
     let rows = FAMILIES.into_iter().flatten();
     rows.filter(|(_, engines, _)| *engines == Engines::Streams)

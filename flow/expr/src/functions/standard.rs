@@ -252,7 +252,6 @@ pub fn without_nan(expr: Expr) -> Result<Expr> {
 }
 
 /// The `value` of a scalar subquery that has `count` rows.
-#[doc(hidden)]
 pub fn only_value(value: Expr, count: Expr) -> Result<Expr> {
     let data_type = value.data_type.clone();
     Call::new("ONLY_VALUE", vec![value, count]).nullable(data_type, 0, |a| match a[1].as_int() {
@@ -283,7 +282,6 @@ fn compare_doubles(name: &str, args: Vec<Expr>) -> Result<Expr> {
 
 /// `IS DISTINCT FROM` of floats, for which NaN is not distinct from itself. Jobs of release 0.5.0
 /// keep Flink's function, with which they have computed their state.
-#[doc(hidden)]
 pub fn distinguish_doubles(args: Vec<Expr>) -> Result<Option<Expr>> {
     let Some(args) = comparable(without_mixed_floats(args)?)? else {
         return Ok(None);

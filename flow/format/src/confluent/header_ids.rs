@@ -11,7 +11,6 @@ use super::{CACHED_MAX, Registry};
 use crate::RecordError;
 
 /// Turns headers into prefixes.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct HeaderIds {
     /// `None` for a format that skips the id.

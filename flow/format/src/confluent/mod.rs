@@ -49,7 +49,6 @@ pub trait Registry: Send + Sync + std::fmt::Debug {
     /// Adds a schema to a subject unless it is there, and returns its id.
     fn register(&self, subject: &str, schema_type: &str, text: &str) -> Result<i32, RecordError>;
     /// The id of the schema with this GUID.
-    #[doc(hidden)]
     fn id_of_guid(&self, guid: &str) -> Result<i32, RecordError> {
         Err(RecordError::new(format!(
             "the registry cannot look up the GUID {guid}"

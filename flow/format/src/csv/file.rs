@@ -72,7 +72,6 @@ fn simplified(name: &str) -> String {
 impl Csv {
     /// Takes the delimiter from the first record of a file, if no option has set one and the record
     /// names all columns only with another, or is Excel's line `sep=;`.
-    #[doc(hidden)]
     pub fn adopt_delimiter(&mut self, record: &[u8]) {
         let record = record.strip_prefix(BYTE_ORDER_MARK).unwrap_or(record);
         let fits = |delimiter: &char| {

@@ -6,13 +6,11 @@ mod compact;
 mod encoded;
 mod postgres_text;
 mod read;
-#[doc(hidden)]
 pub mod scan;
 mod shortcut;
 mod strict;
 mod write;
 
-#[doc(hidden)]
 pub use columns::ColumnDecoder;
 use flow_model::{DataType, Field, Options};
 pub(crate) use read::Reader;

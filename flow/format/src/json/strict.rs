@@ -80,7 +80,6 @@ pub fn parse_record(record: &[u8]) -> Json {
 
 /// Returns JSON with the types that `json-strict` finds in a record; null if it finds none. An
 /// integer that no column of numbers holds, such as 100000000000000000001, is a string.
-#[doc(hidden)]
 pub fn outline(record: &[u8]) -> Json {
     let mut scanner = scanner_of(text_of(record).unwrap_or_default());
     let json = outline_at(&mut scanner, 0).filter(|_| scanner.peek().is_none());

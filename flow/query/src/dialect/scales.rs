@@ -170,7 +170,6 @@ fn trimmed(value: &Datum, to: &DataType) -> crate::Result<Datum> {
 }
 
 /// Drops the trailing zeros of the fractions in each column that `is_padded`.
-#[doc(hidden)]
 pub fn without_padding(batch: RecordBatch, is_padded: &[bool]) -> crate::Result<RecordBatch> {
     if !is_padded.contains(&true) {
         return Ok(batch);

@@ -50,7 +50,6 @@ pub(super) fn convert_column(column: ArrayRef, to: &DataType) -> Result<ArrayRef
 }
 
 /// Returns the type of the text of a plain `numeric`, or of arrays of them, if it is one of these.
-#[doc(hidden)]
 pub fn numeric_as_text(data_type: &T) -> Option<T> {
     match data_type {
         T::Decimal(38, 20) => Some(T::String),

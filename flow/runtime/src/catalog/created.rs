@@ -36,7 +36,6 @@ pub struct CreatedTopic {
     /// The `WATERMARK FOR` clause of that table.
     pub(super) watermark: Option<String>,
     /// The view whose name the topic reserves. Such a topic has no records.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub view: Option<StoredView>,
 }
@@ -159,7 +158,6 @@ impl CreatedTopic {
     }
 
     /// Replaces the columns of its table.
-    #[doc(hidden)]
     pub fn redefine(&mut self, table: &Table) {
         let earlier = self.table.take().map(|it| it.source_types);
         self.define(table, self.watermark.clone());
@@ -167,7 +165,6 @@ impl CreatedTopic {
     }
 
     /// Records the lengths and scales of its table's columns.
-    #[doc(hidden)]
     pub fn add_source_types(&mut self, types: BTreeMap<String, String>) {
         if let Some(table) = &mut self.table {
             table.source_types.extend(types);
@@ -181,7 +178,6 @@ impl CreatedTopic {
     }
 
     /// Encodes the record, for a statement that replaces it in a transaction.
-    #[doc(hidden)]
     pub fn batches(&self) -> Vec<(TopicPartition, Batch)> {
         compacted::batches(
             &partition(),
@@ -191,7 +187,6 @@ impl CreatedTopic {
 
     /// Stores the definition of a committed record with the topic. That can overwrite the definition of
     /// a later record, which it then stores again.
-    #[doc(hidden)]
     pub async fn publish_latest(mut self, client: &Arc<Client>) -> Result<()> {
         // A table only ever gains columns.
         let width = |it: &Self| Some(it.table.as_ref()?.to_table(&it.name).ok()?.columns.len());

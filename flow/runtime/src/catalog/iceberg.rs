@@ -11,7 +11,6 @@ pub(super) type Delegate =
 
 /// Returns the statement that declares a table, if it exists. The catalog gets the secrets of `job`,
 /// or else those of the process, and errors hide them.
-#[doc(hidden)]
 pub fn iceberg_declaration(options: &Options, job: Option<&str>) -> Result<Option<String>, String> {
     let resolved = secrets::resolve_all(options, job)?;
     flow_connect::iceberg::declaration(&resolved).or_else(|cause| {

@@ -100,7 +100,6 @@ impl LiveCatalog {
     }
 
     /// Creates a catalog that leaves an Iceberg table to `delegate` if its secrets are missing.
-    #[doc(hidden)]
     pub fn delegating(cluster: ClusterConfig, delegate: Delegate) -> Arc<Self> {
         Arc::new(Self {
             cluster,

@@ -3,7 +3,6 @@
 
 pub mod created;
 mod dialect;
-#[doc(hidden)]
 pub mod fixtures;
 #[cfg(test)]
 mod fuzzing;
@@ -14,13 +13,10 @@ mod outputs;
 mod pinned;
 pub mod records;
 pub mod sample;
-#[doc(hidden)]
 pub mod stored;
 pub mod topic;
 mod typed;
-#[doc(hidden)]
 pub mod upkeep;
-#[doc(hidden)]
 pub mod views;
 
 use std::collections::BTreeSet;
@@ -32,7 +28,6 @@ use flow_state::{Error, Result};
 use futures::{StreamExt, TryStreamExt, stream};
 use thalweg_client::Client;
 
-#[doc(hidden)]
 pub use dialect::{dialect, set_dialect};
 pub use iceberg::iceberg_declaration;
 pub use live::LiveCatalog;
@@ -88,7 +83,6 @@ pub struct JobTableEntry {
     /// The `WATERMARK FOR` clause of such a table.
     watermark: Option<String>,
     /// If it is a plain view, its definition or why that is unknown.
-    #[doc(hidden)]
     pub view: Option<Result<views::StoredView, String>>,
 }
 
@@ -99,7 +93,6 @@ pub async fn list(client: &Arc<Client>) -> Result<(Vec<String>, Vec<JobTableEntr
 
 /// As [`list`], with the tables that are defined with their topics. Those need no right on a job's
 /// state, and include the tables of other pools and of deleted jobs.
-#[doc(hidden)]
 pub async fn readable(client: &Arc<Client>) -> Result<(Vec<String>, Vec<JobTableEntry>)> {
     let all = stored::read(client, None).await?.into_iter();
     let all = Vec::from_iter(all.filter_map(|(topic, it)| Some((topic, it.definition?))));

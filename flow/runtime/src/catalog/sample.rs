@@ -12,7 +12,6 @@ use flow_state::{Error, Result, clock};
 use futures::TryStreamExt;
 use thalweg_client::{Fetched, OffsetAt};
 
-#[doc(hidden)]
 pub use super::json_shape::UntypedField;
 use super::json_shape::{JsonShape, as_columns};
 use super::lock;
@@ -30,7 +29,6 @@ const EXAMPLES_MAX: usize = 8;
 const EXAMPLE_BYTES_MAX: usize = 16 << 10;
 
 /// The place of a record that a job could not decode.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadRecord {
     /// The topic and the partition, as in `orders-0`.
@@ -133,7 +131,6 @@ impl Sample {
     }
 
     /// As [`Self::update`], for a caller that may have just read what is stored with the topic.
-    #[doc(hidden)]
     pub async fn update_with(
         sample: &Mutex<Self>,
         records: &Arc<Records>,
@@ -220,8 +217,7 @@ impl Sample {
     }
 
     /// Returns those of [`Self::json_fields`], at any depth, that have had only NULLs.
-    #[doc(hidden)]
-    pub fn untyped_fields(&self) -> Vec<UntypedField> {
+    pub(crate) fn untyped_fields(&self) -> Vec<UntypedField> {
         self.shape.untyped()
     }
 

@@ -38,17 +38,14 @@ pub struct TopicDefinition {
     /// The table of the rows inside the records, if those are Debezium's or Kafka Connect's.
     pub typed: Option<Table>,
     /// The database's type of each text column of `typed` that does not compare as text.
-    #[doc(hidden)]
     pub source_types: BTreeMap<String, String>,
     /// The number of its first columns that come from the value.
     pub value_width: usize,
     /// Whether those were inferred from JSON, and not from a schema.
     pub is_sampled: bool,
     /// Those of them, at any depth, that have had only NULLs.
-    #[doc(hidden)]
     pub untyped: Vec<UntypedField>,
     /// Such fields of `typed`, if its types are inferred too.
-    #[doc(hidden)]
     pub untyped_in_rows: Vec<UntypedField>,
     /// Why its name alone must not stand for it.
     pub ambiguity: Option<String>,

@@ -48,7 +48,6 @@ pub(super) async fn start_anew(lineage: &mut Lineage, client: &Arc<Client>) -> R
 }
 
 /// Whether a job has read a table whose topic has since been replaced.
-#[doc(hidden)]
 pub async fn has_replaced_input(client: &Arc<Client>, job: &str) -> Result<bool> {
     match changelog::read_manifest(client, job)
         .await?

@@ -125,7 +125,6 @@ impl Reset {
     }
 
     /// As [`Self::new`], but it is also refused if it could not delete the topic after the state.
-    #[doc(hidden)]
     pub async fn of_view(job: &Job, home: &Arc<Client>, defaults: &ClusterConfig) -> Result<Self> {
         let mut reset = Self::new(job, home, defaults).await?;
         for EarlierResult { topic, .. } in &reset.results {

@@ -14,7 +14,6 @@ use crate::state::tables::PublishedTables;
 
 /// A [`Reset`], without the topics that it clears. It has no addresses or credentials.
 #[derive(Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct ResetRecord {
     steps: Vec<(String, String)>,
     input_records: u64,

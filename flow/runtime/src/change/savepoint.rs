@@ -61,7 +61,6 @@ pub fn take(savepoint: &Savepoint, job: Option<Job>, home: &Cluster) -> Result<D
 }
 
 /// Works as [`take`], and passes its warnings to `warn`. No message shows a secret of the job.
-#[doc(hidden)]
 pub fn take_with(
     savepoint: &Savepoint,
     job: Option<Job>,

@@ -31,7 +31,6 @@ impl ConnectorJob {
 
     /// Returns the topic that the connector reads, and those that it writes. A name that ends
     /// with `*` stands for all topics with that prefix.
-    #[doc(hidden)]
     pub fn topics(&self) -> (Option<String>, Vec<String>) {
         let topic = self.file.meta.topic().to_owned();
         let looks_back = self.file.transforms.iter().any(|it| it.lookback.is_some());
@@ -50,7 +49,6 @@ impl ConnectorJob {
     }
 
     /// Returns the consumer group that the file names.
-    #[doc(hidden)]
     pub fn group(&self) -> Option<&str> {
         self.file.meta.group()
     }
@@ -68,7 +66,6 @@ impl ConnectorJob {
     }
 
     /// Checks the parameters of its built-in transforms, and returns warnings about the others.
-    #[doc(hidden)]
     pub fn check_transforms(&self) -> Result<Vec<String>, String> {
         let checked = self.file.transforms.iter();
         let checked = checked.map(check_transform);

@@ -51,7 +51,6 @@ impl Job {
 
     /// Fails if the job refers to a secret that is limited to other jobs, or to a key that it may
     /// not use. `process` has the client properties of this process.
-    #[doc(hidden)]
     pub fn check_credentials(&self, process: &ClusterConfig) -> Result<()> {
         let names = self.secret_names();
         if !names.is_empty() {
@@ -75,8 +74,7 @@ impl Job {
     }
 
     /// Returns those of [`Self::secrets`] that this process has. A command may lack some.
-    #[doc(hidden)]
-    pub fn known_secrets(&self) -> Secrets {
+    pub(crate) fn known_secrets(&self) -> Secrets {
         let store = secrets::Store::of_process().unwrap_or_default();
         let names = self.secret_names().into_iter();
         let known = names.filter(|name| store.value_for(name, &self.name).is_ok());
@@ -84,7 +82,6 @@ impl Job {
     }
 
     /// Returns a warning if the job's script, whose text is given, has passwords.
-    #[doc(hidden)]
     pub fn password_warning(&self, text: &str) -> Option<String> {
         let mut places = Vec::new();
         for table in self.tables() {

@@ -37,13 +37,11 @@ pub struct ConnectorOptions {
     pub(crate) secrets: Option<PathBuf>,
     /// Let a worker run connectors that are programs. They can do whatever this process can.
     #[arg(long, env = "THALWEG_FLOW_ALLOW_PROGRAMS")]
-    #[doc(hidden)]
     pub allow_programs: bool,
 }
 
 impl ConnectorOptions {
     /// Makes the file of secrets that of this process.
-    #[doc(hidden)]
     pub fn share_secrets(&self) {
         self.secrets
             .as_deref()

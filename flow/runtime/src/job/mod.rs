@@ -29,7 +29,6 @@ use change::ChangeFlags;
 use operators::Operators;
 use takeover::Request;
 
-#[doc(hidden)]
 pub use crate::catalog::sample::BadRecord;
 pub(crate) use connector::ConnectorJob;
 pub(crate) use context::reading_context;
@@ -48,46 +47,34 @@ pub struct Job {
     pub name: String,
     /// What it computes.
     pub plan: Arc<Plan>,
-    #[doc(hidden)]
     pub memory: Option<MemoryBudget>,
     pub(crate) epoch_max: Duration,
-    #[doc(hidden)]
     pub operators: Operators,
-    #[doc(hidden)]
     pub takeover: Request,
     /// What its first start may and should change of the stored job.
-    #[doc(hidden)]
     pub change: ChangeFlags,
     /// Whether that start resets the job, because its table cannot be corrected in its topic.
-    #[doc(hidden)]
     pub starts_over: bool,
     /// The version that runs until this one is ready.
-    #[doc(hidden)]
     pub previous: Option<Arc<Job>>,
     /// Whether its script may differ from the one that an earlier release ran.
-    #[doc(hidden)]
     pub may_be_edited: bool,
     /// Identifies the text and the time zone of its script.
     pub(crate) text_digest: u64,
     /// How many jobs Flink makes of the script.
     pub(crate) flink_jobs: usize,
     /// Runs in place of the plan, which is then empty.
-    #[doc(hidden)]
     pub connector: Option<Arc<ConnectorJob>>,
     /// Receives the rows in place of the sinks.
-    #[doc(hidden)]
     pub results: Option<tokio::sync::mpsc::Sender<Vec<Row>>>,
     /// Is set when a decimal has lost digits, before the rows that this concerns leave the job.
-    #[doc(hidden)]
     pub has_lost_digits: Option<Arc<std::sync::atomic::AtomicBool>>,
     /// Is set when the job takes a number in an untyped field for text, before any operator gets it.
-    #[doc(hidden)]
     pub has_numbers_as_text: Arc<std::sync::atomic::AtomicBool>,
 }
 
 impl Job {
     /// Describes the sources, sinks and states that the job would store.
-    #[doc(hidden)]
     pub fn manifest(&self) -> Manifest {
         let ends = self.connector.as_ref().map(|connector| connector.ends());
         let declared = self.operators.functions.digests();
@@ -106,7 +93,6 @@ impl Job {
     }
 
     /// Whether it is neither a dataflow nor a connector.
-    #[doc(hidden)]
     pub fn is_sql(&self) -> bool {
         !self.plan.is_dataflow() && self.connector.is_none()
     }
@@ -116,7 +102,6 @@ impl Job {
     }
 
     /// Fails if workers cannot run the job, or its script must not be stored.
-    #[doc(hidden)]
     pub fn check_deployable(&self, file: &str) -> Result<(), String> {
         if self.plan.sinks.iter().any(|sink| sink.is_query) {
             return Err(format!(
@@ -156,13 +141,11 @@ impl Job {
         }
     }
 
-    #[doc(hidden)]
     pub fn definitions(&self) -> &Definitions {
         &self.operators.bundle.tables
     }
 
     /// Whether it has topics for which it names no servers, as dataflows and connectors never do.
-    #[doc(hidden)]
     pub fn lacks_servers(&self) -> bool {
         let sources = self.plan.sources.iter().map(|source| &source.table);
         let mut tables = sources.chain(self.plan.sinks.iter().map(|sink| &sink.table));
@@ -173,7 +156,6 @@ impl Job {
 
     /// Returns the topics of `cluster` that it reads or writes by name. A name that ends with `*`
     /// stands for all topics with that prefix.
-    #[doc(hidden)]
     pub fn topics(&self, cluster: &ClusterConfig) -> BTreeSet<String> {
         if let Some((read, written)) = self.connector.as_ref().map(|it| it.topics()) {
             return read.into_iter().chain(written).collect();
@@ -186,7 +168,6 @@ impl Job {
     }
 
     /// Returns the topics of `cluster` that its plan reads by name.
-    #[doc(hidden)]
     pub fn input_topics(&self, cluster: &ClusterConfig) -> BTreeSet<String> {
         if let Some(connector) = &self.connector {
             let (read, written) = connector.topics();
@@ -204,7 +185,6 @@ impl Job {
     }
 
     /// Returns the warnings about rows that will expire, which a running job finds by itself.
-    #[doc(hidden)]
     pub async fn retention_warnings(
         &self,
         client: &Arc<thalweg_client::Client>,
@@ -220,7 +200,6 @@ impl Job {
     }
 
     /// Whether all it does is to compute one table of its own from tables that it does not declare.
-    #[doc(hidden)]
     pub fn is_view(&self) -> bool {
         self.is_sql()
             && self.definitions().keys().any(|it| it.starts_with("read "))
@@ -228,7 +207,6 @@ impl Job {
     }
 
     /// Gives the topics for which it names no servers those of `cluster`.
-    #[doc(hidden)]
     pub fn in_cluster(mut self, cluster: &ClusterConfig) -> Self {
         self.previous = self
             .previous

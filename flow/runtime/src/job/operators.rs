@@ -31,11 +31,9 @@ pub struct Bundle {
     /// The compiled Rust, in Zstandard and Base64.
     pub(crate) module: Option<String>,
     /// What `deploy -e` gave.
-    #[doc(hidden)]
     pub variables: Vec<(String, String)>,
     /// The definitions of the tables that the script does not declare.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    #[doc(hidden)]
     pub tables: Definitions,
     /// The types and files of its Java and PyFlink functions.
     #[serde(skip_serializing_if = "PinnedFunctions::is_empty")]

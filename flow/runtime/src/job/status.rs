@@ -90,7 +90,6 @@ impl JobStatus {
         counts
     }
 
-    #[doc(hidden)]
     pub fn lag(&self) -> u64 {
         self.sources.iter().map(|source| source.lag).sum()
     }

@@ -87,7 +87,6 @@ pub const STACK_BYTES: usize = 32 << 20;
 
 /// A job on a thread of its own.
 pub struct RunningJob {
-    #[doc(hidden)]
     pub stop: Arc<AtomicBool>,
     status: watch::Receiver<JobStatus>,
     upgrade: watch::Receiver<Option<UpgradeStatus>>,
@@ -108,7 +107,6 @@ impl RunningJob {
     }
 
     /// Starts or resumes a job with the store of its standby, if this process has one.
-    #[doc(hidden)]
     pub fn start_from(
         standby: Option<LocalStore>,
         job: Job,
@@ -173,7 +171,6 @@ impl RunningJob {
     }
 
     /// Whether the job has renewed its status or has ended since the last call.
-    #[doc(hidden)]
     pub fn take_status_change(&mut self) -> bool {
         let has_changed = self.status.has_changed().unwrap_or(true);
         if has_changed {
@@ -183,13 +180,11 @@ impl RunningJob {
     }
 
     /// The progress of a change that the job is preparing.
-    #[doc(hidden)]
     pub fn upgrade(&self) -> Option<UpgradeStatus> {
         self.upgrade.borrow().clone()
     }
 
     /// Returns what needs a person although the job runs, such as rows that will expire.
-    #[doc(hidden)]
     pub fn warnings(&self) -> Vec<String> {
         let mut all = [self.warnings.reported(), self.suspected_losses()].concat();
         if self.caveats.borrow().has_lost_digits {
@@ -199,31 +194,26 @@ impl RunningJob {
     }
 
     /// Says why the committed results may equal no state of the job's input, as during a backfill.
-    #[doc(hidden)]
     pub fn incomplete(&self) -> Option<String> {
         self.incomplete.borrow().clone()
     }
 
     /// Returns the losses by compaction that the job could neither repair nor rule out.
-    #[doc(hidden)]
     pub fn suspected_losses(&self) -> Vec<String> {
         self.suspected_losses.borrow().clone()
     }
 
     /// Returns the record at which the job or its replay has last failed.
-    #[doc(hidden)]
     pub fn bad_record(&self) -> Option<BadRecord> {
         self.bad_record.borrow().clone()
     }
 
     /// Returns what the readers of the job's tables are told while it runs.
-    #[doc(hidden)]
     pub fn caveats(&self) -> Caveats {
         self.announcer.caveats()
     }
 
     /// Tells those readers whether an input has changed in a way that the job cannot follow.
-    #[doc(hidden)]
     pub fn set_outdated(&self, is_outdated: bool) {
         let flag = &self.announcer.is_outdated;
         flag.send_if_modified(|it| std::mem::replace(it, is_outdated) != is_outdated);

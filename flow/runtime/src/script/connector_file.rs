@@ -12,7 +12,6 @@ use crate::job::{ConnectorJob, Job, legal_name};
 
 impl Script {
     /// Plans the script as a connector file. Returns `None` if it is not one.
-    #[doc(hidden)]
     pub fn plan_connector(&self, name: Option<&str>) -> Result<Option<Job>> {
         let parsed = Connector::parse(&self.file, &self.text);
         let Some(file) = parsed.map_err(|error| error.to_string())? else {

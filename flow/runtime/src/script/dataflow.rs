@@ -61,7 +61,6 @@ impl Script {
     }
 
     /// The script's file and those of its packages.
-    #[doc(hidden)]
     pub fn paths(&self) -> Vec<PathBuf> {
         let packages = self
             .bundle
@@ -82,7 +81,6 @@ impl Script {
 
     /// Compiles the Rust of a job that was planned from this script, and adds the module and the
     /// types of its Java and PyFlink functions to both.
-    #[doc(hidden)]
     pub fn compile(&mut self, job: &mut Job) -> Result<()> {
         let cache = cache_directory().unwrap_or_else(|| "thalweg-flow-cache".into());
         let toolchain = &mut Toolchain {

@@ -13,7 +13,6 @@ use crate::job::{BadRecord, Job};
 use crate::state::tables::PublishedTable;
 
 /// Why a job may need other definitions although none has changed.
-#[doc(hidden)]
 #[derive(Clone, PartialEq, Eq)]
 pub enum Trouble {
     /// It waits for the end of an outage, which says nothing about its records.
@@ -182,7 +181,6 @@ fn redeclared(
 impl Script {
     /// Returns the script with the current definitions of the inputs that have other types or keys, if
     /// there are any. Topics without a definition are sampled only for a job that has `trouble`.
-    #[doc(hidden)]
     pub fn with_current_inputs(
         &self,
         job: &Job,
@@ -209,7 +207,6 @@ impl Script {
     }
 
     /// As [`Self::with_current_inputs`], for the tables that `writer` is about to write.
-    #[doc(hidden)]
     pub fn with_inputs_of(
         &self,
         job: &Job,
@@ -283,7 +280,6 @@ impl Script {
     }
 
     /// Whether it creates a materialized view, which must equal its query even if it only grows.
-    #[doc(hidden)]
     pub fn has_materialized_view(&self) -> bool {
         flow_sql::defining_queries(&self.text)
             .iter()

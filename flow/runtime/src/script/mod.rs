@@ -25,7 +25,6 @@ use crate::job::takeover::Request;
 use crate::job::{Bundle, Job, bind_secrets, check_name, legal_name};
 use resolve::RESULT_TABLE;
 
-#[doc(hidden)]
 pub use inputs::Trouble;
 pub use resolve::Purpose;
 
@@ -89,7 +88,6 @@ impl Script {
     }
 
     /// Creates a script with the time zone of this machine.
-    #[doc(hidden)]
     pub fn new(file: &str, text: String) -> Self {
         let zones = [
             std::env::var("TZ").ok(),
@@ -108,7 +106,6 @@ impl Script {
     }
 
     /// What its job leaves in other systems. It is not planned, as that could run its functions.
-    #[doc(hidden)]
     pub fn leftover(&self, job: &str) -> Option<String> {
         match self.plan_connector(Some(job)) {
             Ok(Some(planned)) => planned.connector?.leftover(job),
@@ -116,7 +113,6 @@ impl Script {
         }
     }
 
-    #[doc(hidden)]
     pub fn default_zone(&self) -> Result<Zone, String> {
         Zone::parse(&self.zone).ok_or_else(|| format!("unknown time zone '{}'", self.zone))
     }
@@ -130,13 +126,11 @@ impl Script {
     }
 
     /// Plans a deployed script, and does not repeat its warnings.
-    #[doc(hidden)]
     pub fn plan_again(&self, name: &str) -> Result<Job> {
         self.plan_stored(Some(name))
     }
 
     /// Plans the script like [`Self::plan`], and looks into the Java and PyFlink functions that it names.
-    #[doc(hidden)]
     pub fn plan_for_test(&self, name: Option<&str>, inspection: &Inspection) -> Result<Job> {
         let catalog = PinnedCatalog::new(self.bundle.tables.clone());
         self.plan_quietly(name, &catalog, None, Some(inspection))
@@ -144,7 +138,6 @@ impl Script {
     }
 
     /// Whether it is neither a dataflow nor a connector file.
-    #[doc(hidden)]
     pub fn is_sql(&self) -> bool {
         !self.is_dataflow() && !self.is_yaml() && matches!(self.plan_connector(None), Ok(None))
     }
@@ -207,7 +200,6 @@ impl Script {
     }
 
     /// Applies the settings of a plan that was made from this script.
-    #[doc(hidden)]
     pub fn job(&self, mut plan: Plan, name: Option<&str>) -> Result<Job> {
         let file = &self.file;
         connectors::check_plan(&plan, file)?;
@@ -257,7 +249,6 @@ impl Script {
     }
 
     /// Standard input has no name, so there a script is called after the table that it creates.
-    #[doc(hidden)]
     pub fn job_name(&self, given: Option<&str>, setting: Option<&str>) -> String {
         let created = (self.file == STDIN).then(|| flow_sql::outline(&self.text).result_table);
         let created = created.flatten();
@@ -270,7 +261,6 @@ impl Script {
     }
 
     /// Logs what the job does not do as Flink would.
-    #[doc(hidden)]
     pub fn with_warnings(&self, job: Job) -> Job {
         for catalog in &job.plan.hive_catalogs {
             tracing::warn!(

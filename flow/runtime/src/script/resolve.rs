@@ -59,7 +59,6 @@ impl Script {
     ///
     /// A job keeps the definitions that it had, unless the script has changed so that it needs the
     /// current ones. Without `inspection`, none of the script's code runs.
-    #[doc(hidden)]
     pub fn resolve(
         &mut self,
         name: Option<&str>,
@@ -71,7 +70,6 @@ impl Script {
     }
 
     /// Works as [`Self::resolve`]. A job that starts from a savepoint gets the definitions in it.
-    #[doc(hidden)]
     pub fn resolve_from(
         &mut self,
         savepoint: Option<&str>,

@@ -98,7 +98,6 @@ pub fn batches<'a>(
 }
 
 /// As [`batches`], with a codec.
-#[doc(hidden)]
 pub fn compressed_batches<'a>(
     partition: &TopicPartition,
     entries: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,

@@ -49,7 +49,6 @@ pub struct Manifest {
     defaults_to_on_event: bool,
     /// The definitions of the tables that the script does not declare.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[doc(hidden)]
     pub tables: Definitions,
     /// Dataflows, connectors and the jobs of releases up to 0.4.0 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -168,7 +167,6 @@ impl Manifest {
     }
 
     /// Whether the job has a sink at this [`location`].
-    #[doc(hidden)]
     pub fn writes(&self, location: &str) -> bool {
         self.sinks.contains(location)
     }
@@ -185,7 +183,6 @@ impl Manifest {
     }
 
     /// Whether the job has applied the command with this id.
-    #[doc(hidden)]
     pub fn has_applied(&self, id: u64) -> bool {
         self.lineage
             .as_ref()
@@ -193,19 +190,16 @@ impl Manifest {
     }
 
     /// Whether the manifest says how the job's results were computed.
-    #[doc(hidden)]
     pub fn has_lineage(&self) -> bool {
         self.lineage.is_some()
     }
 
     /// Whether the job has a source at this [`location`].
-    #[doc(hidden)]
     pub fn reads(&self, location: &str) -> bool {
         self.sources.values().any(|it| it == location)
     }
 
     /// Describes what the job's sources leave in other systems when it is deleted.
-    #[doc(hidden)]
     pub fn leftover(&self, job: &str) -> Option<String> {
         let connectors = || self.sources.values().filter_map(|it| it.split(' ').next());
         leftover(job, |name| connectors().any(|it| it == name))

@@ -21,7 +21,6 @@ pub struct PublishedTable {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) own_topic_id: Option<String>,
     /// The database's type of each text column that does not compare as text.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub source_types: BTreeMap<String, String>,
 }
@@ -131,7 +130,6 @@ impl PublishedTable {
     }
 
     /// Whether its records update and delete rows.
-    #[doc(hidden)]
     pub fn has_changes(&self) -> bool {
         let options = self.options.iter().collect();
         let is_debezium = |key| {

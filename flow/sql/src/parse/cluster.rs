@@ -8,7 +8,6 @@ use crate::lines::Lines;
 use crate::{NewColumn, Result, fail, length};
 
 /// The `CREATE TABLE … AS` or `CREATE MATERIALIZED VIEW` of a script.
-#[doc(hidden)]
 pub struct DefiningQuery {
     pub table: String,
     pub is_materialized_view: bool,
@@ -19,7 +18,6 @@ pub struct DefiningQuery {
 }
 
 /// Returns the statements of a script that create a table from a query.
-#[doc(hidden)]
 pub fn defining_queries(script: &str) -> Vec<DefiningQuery> {
     let lines = Lines::new(script);
     let parsers = statements(script).unwrap_or_default().into_iter();
@@ -51,7 +49,6 @@ pub fn defining_queries(script: &str) -> Vec<DefiningQuery> {
 }
 
 /// Returns the name in `CREATE [OR REPLACE] VIEW`.
-#[doc(hidden)]
 pub fn created_view(statement: &str) -> Option<String> {
     let parser = statements(statement).ok()?.pop()?;
     parser
@@ -60,7 +57,6 @@ pub fn created_view(statement: &str) -> Option<String> {
 }
 
 /// Whether a statement has this name anywhere.
-#[doc(hidden)]
 pub fn has_name(statement: &str, name: &str) -> bool {
     statements(statement)
         .iter()
@@ -69,7 +65,6 @@ pub fn has_name(statement: &str, name: &str) -> bool {
 }
 
 /// Fails for a kind of statement that does not exist here.
-#[doc(hidden)]
 pub fn check_supported(text: &str) -> Result {
     statements(text)
         .iter()
@@ -78,7 +73,6 @@ pub fn check_supported(text: &str) -> Result {
 }
 
 /// Whether a statement gives a session no connector, catalog, code or setting of the process.
-#[doc(hidden)]
 pub fn stays_in_cluster(text: &str) -> bool {
     statements(text).into_iter().flatten().all(|mut parser| {
         match parser.lenient().statement().or_else(|_| parser.statement()) {

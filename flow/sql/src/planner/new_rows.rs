@@ -110,7 +110,6 @@ fn convert(value: Expr, to: &DataType, zone: Zone) -> Result<Expr, String> {
 }
 
 /// Converts text to a type as `INSERT` does.
-#[doc(hidden)]
 pub fn value_of_text(text: &str, to: &DataType, zone: Zone) -> Option<Value> {
     let converted = convert(
         Expr::literal(Value::string(text), DataType::String),

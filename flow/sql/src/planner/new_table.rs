@@ -11,7 +11,6 @@ use crate::{At, Result, fail};
 const OPTIONS: [&str; 3] = ["format", "value.format", "partitions"];
 
 /// Fails unless the format of such a table can store a column.
-#[doc(hidden)]
 pub fn check_column(
     table: &Table,
     Field {

@@ -12,7 +12,6 @@ use std::sync::OnceLock;
 
 use flow_model::Options;
 
-#[doc(hidden)]
 pub use place::{Place, Surroundings};
 pub use store::{Store, is_missing};
 
@@ -80,7 +79,6 @@ pub fn substitute_with(text: &str, escape: fn(String) -> String) -> Result<Strin
 }
 
 /// Replaces each of the [`references`] with what `value` returns for its name and surroundings.
-#[doc(hidden)]
 pub fn replace<E>(
     mut text: &str,
     mut value: impl FnMut(&str, Surroundings<'_>) -> Result<String, E>,
@@ -105,7 +103,6 @@ pub fn replace<E>(
 
 /// Marks the references in a text as those of a job. The client properties of a table need this,
 /// because they are mixed with those of the process before they are resolved.
-#[doc(hidden)]
 pub fn bind(text: &str, job: &str) -> String {
     let Ok(bound) = replace::<Infallible>(text, |name, _| {
         Ok(format!("${{{{ secrets.{name}{BOUND_TO}{job} }}}}"))
@@ -114,7 +111,6 @@ pub fn bind(text: &str, job: &str) -> String {
 }
 
 /// Returns the name of a secret without the mark that [`bind`] has added for this job.
-#[doc(hidden)]
 pub fn unbound<'a>(name: &'a str, job: &str) -> &'a str {
     let own = name
         .strip_suffix(job)
@@ -133,7 +129,6 @@ fn value_of(name: &str, job: Option<&str>) -> Result<String, String> {
 
 /// Returns an option or a client property with the secrets of `job`, each escaped for its place.
 /// Without a job, they are those of the process, unless they are [bound](bind).
-#[doc(hidden)]
 pub fn resolve(key: &str, text: &str, job: Option<&str>) -> Result<String, String> {
     replace(text, |name, around| {
         Ok(around.in_option(key).escape(&value_of(name, job)?))
@@ -141,14 +136,12 @@ pub fn resolve(key: &str, text: &str, job: Option<&str>) -> Result<String, Strin
 }
 
 /// Applies [`resolve`] to all options.
-#[doc(hidden)]
 pub fn resolve_all(options: &Options, job: Option<&str>) -> Result<Options, String> {
     let resolved = |(key, text)| Ok((key, resolve(key, text, job)?));
     options.iter().map(resolved).collect()
 }
 
 /// Applies [`resolve`] to the options in a SQL statement.
-#[doc(hidden)]
 pub fn resolve_statement(statement: &str, job: &str) -> Result<String, String> {
     replace(statement, |name, around| {
         let value = around.in_statement().escape(&value_of(name, Some(job))?);
@@ -157,7 +150,6 @@ pub fn resolve_statement(statement: &str, job: &str) -> Result<String, String> {
 }
 
 /// Whether more of a URL than its login is a secret, so that only its job can check it.
-#[doc(hidden)]
 pub fn hides_address(url: &str) -> bool {
     let of_login = replace(url, |_, around| match around.in_option("") {
         Place::UserInfo | Place::UrlPassword => Ok(String::new()),

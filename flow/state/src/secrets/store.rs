@@ -16,7 +16,6 @@ fn variable_of(name: &str) -> String {
 }
 
 /// Whether an error says that this process lacks a secret.
-#[doc(hidden)]
 pub fn is_missing(error: &impl ToString) -> bool {
     error
         .to_string()
@@ -127,7 +126,6 @@ impl Store {
     }
 
     /// Returns a secret from the section that matches the job most closely, or else the shared one.
-    #[doc(hidden)]
     pub fn value_for(&self, name: &str, job: &str) -> Result<String, String> {
         self.check_job(name, job)?;
         let entries = self

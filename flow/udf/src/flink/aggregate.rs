@@ -97,7 +97,6 @@ fn item<'a>(tag: u8, reply: &mut Reader<'a>, result: &DataType, visits: usize) -
 
 impl Process {
     /// Does for an opened function what [`flow_model::aggregation::AggregateFunction::run`] says.
-    #[doc(hidden)]
     pub fn aggregate(
         &mut self,
         function: usize,

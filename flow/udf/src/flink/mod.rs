@@ -24,7 +24,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::{Policy, too_large};
-#[doc(hidden)]
 pub use aggregate::Aggregation;
 use child::Child;
 pub use child::Output;
@@ -183,7 +182,6 @@ impl Process {
     }
 
     /// Whether a class in these jars is an aggregate function, whatever its arguments are.
-    #[doc(hidden)]
     pub fn is_aggregate(
         &mut self,
         question: &Question,
@@ -204,7 +202,6 @@ impl Process {
     }
 
     /// As [`Self::describe`], with what an aggregate function says about its accumulators.
-    #[doc(hidden)]
     pub fn describe_fully(
         &mut self,
         question: &Question,

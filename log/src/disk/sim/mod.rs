@@ -71,7 +71,6 @@ impl SimDisk {
     }
 
     /// Returns the same disk as a new process with these thresholds sees it.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_thresholds(&self, thresholds: Thresholds) -> Self {
         Self {
@@ -104,7 +103,6 @@ impl SimDisk {
         self.machine().record_crash_points();
     }
 
-    #[doc(hidden)]
     pub fn watch(&self) {
         self.record_crash_points();
     }
@@ -165,7 +163,6 @@ impl SimDisk {
             .damage(path, |contents, _| contents.flip_bit(position, bit))
     }
 
-    #[doc(hidden)]
     pub fn rot(&self, path: &Path, position: usize, bit: u8) -> io::Result<()> {
         self.flip_bit(path, position, bit)
     }
@@ -236,7 +233,3 @@ impl Disk for SimDisk {
         self.open_files.get()
     }
 }
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::DiskCrashPoint as DiskMoment;

@@ -11,7 +11,6 @@ use crate::partition::{LogState, PartitionLog, Pass};
 use crate::segment::Compacted;
 
 /// What a reader can miss in a log. Each field is the offset after the last record that it is about.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Removals {
     /// The segments that compaction has rewritten.
@@ -73,7 +72,6 @@ impl Removals {
 impl<D: Disk> PartitionLog<D> {
     /// What compaction has removed from this replica. That is unknown of mirrored records, and of
     /// those that are no longer on its disk.
-    #[doc(hidden)]
     #[must_use]
     pub fn removals(&self) -> Removals {
         let mirrored_until = self.mirroring.map_or(Offset::ZERO, |mirror| {

@@ -27,7 +27,6 @@ impl<D: Disk> PartitionLog<D> {
         swapped
     }
 
-    #[doc(hidden)]
     pub fn exchange(&mut self, rewritten: Rewritten) -> io::Result<Option<Offset>> {
         self.swap_segments(rewritten)
     }

@@ -27,7 +27,6 @@ static ANSWERS: LazyLock<Mutex<BufWriter<Stdout>>> =
 
 /// Runs steps for the parent process, if the program was started for that. A program that uses `jq` or
 /// the transforms of connectors calls this first in `main`.
-#[doc(hidden)]
 #[must_use]
 pub fn serve() -> Option<ExitCode> {
     IS_SERVED.store(true, Ordering::Relaxed);

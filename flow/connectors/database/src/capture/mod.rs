@@ -70,7 +70,6 @@ pub struct Emptied {
 }
 
 /// Why the rows up to a batch may be no state that the tables have had.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub struct Stage {
     /// Whether the batch ends within a transaction.
@@ -86,13 +85,11 @@ pub trait Consumer {
     async fn take(&self, batch: Batch) -> Result<()>;
 
     /// Takes a batch as [`Self::take`] does, with its place in the reader's work.
-    #[doc(hidden)]
     async fn take_at(&self, batch: Batch, _stage: Stage) -> Result<()> {
         self.take(batch).await
     }
 
     /// Learns that a table was created, or that it was dropped or renamed.
-    #[doc(hidden)]
     async fn on_table(&self, _table: &Names, _exists: bool) -> Result<()> {
         Ok(())
     }

@@ -225,7 +225,6 @@ impl Server {
     }
 
     /// Opens a connection without session state. All statements must run in its transactions.
-    #[doc(hidden)]
     pub async fn connect_stateless(&self) -> Result<(Client, Transactions)> {
         let transactions = Transactions::default().with(&self.all_settings(true));
         Ok((self.open(None).await?, transactions))

@@ -14,7 +14,6 @@ pub(super) fn set(name: &str, value: &str, is_local: bool) -> String {
 }
 
 /// The commands that start each transaction of a connection.
-#[doc(hidden)]
 pub struct Transactions(String);
 
 impl Default for Transactions {

@@ -20,7 +20,6 @@ pub use bucket::Object;
 pub(crate) use encryption::Encryption;
 pub use files::Files;
 pub use settings::{Settings, setting_name};
-#[doc(hidden)]
 pub use store::Store;
 
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -78,7 +78,6 @@ impl Settings {
     }
 
     /// Whether the settings have an access key.
-    #[doc(hidden)]
     pub fn has_keys(&self) -> bool {
         self.0.contains_key("access-key-id") || self.0.contains_key("access-key")
     }
@@ -96,7 +95,6 @@ impl Settings {
     }
 
     /// Returns a client of a bucket, which encrypts as the settings say.
-    #[doc(hidden)]
     pub fn store(&self, name: &str) -> Result<Store> {
         let bucket = self.open(name)?;
         if bucket.credentials.is_none() {

@@ -12,19 +12,14 @@ mod rights;
 mod writer;
 
 pub(crate) use cluster::{ClientOptions, Tls, connect};
-#[doc(hidden)]
 pub use commit_stamp::CommitStamp;
 pub use consumer::{Consumer, Event, Position, Recovery};
-#[doc(hidden)]
 pub use creation::durable_replicas;
 pub use creation::ensure_topic;
 pub use group::{MARK, OtherUsers, TAKEOVER_DELAY, report_offsets};
-#[doc(hidden)]
 pub use offsets::{Offsets, has_reached, list_offsets};
-#[doc(hidden)]
 pub use pace::has_transactions;
 pub use pace::{Pace, TRANSACTION_TIMEOUT_KEY, parse_transaction_timeout};
 pub use reader::{Partitions, Polled, ReaderOptions, Start, TOPIC_ID, TopicReader, epoch_position};
-#[doc(hidden)]
 pub use rights::is_authorized;
 pub use writer::{Spread, TopicWriter, WriterClient, WriterOptions, parse_compression};

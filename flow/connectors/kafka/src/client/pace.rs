@@ -115,7 +115,6 @@ impl Pace {
     }
 
     /// Precedes the first write of a transaction of unknown size, which gets the longest timeout.
-    #[doc(hidden)]
     pub async fn begin_unbounded(&mut self, producer: &mut Producer) -> Result<(), ProduceError> {
         self.begin_with(producer, usize::MAX).await
     }

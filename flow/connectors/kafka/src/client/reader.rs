@@ -222,13 +222,11 @@ impl TopicReader {
     }
 
     /// How many partitions the topic had when the reader was opened.
-    #[doc(hidden)]
     pub fn partition_count(&self) -> usize {
         self.topic.partitions.len()
     }
 
     /// Fails like [`Self::poll`] if partitions were added, whose changes may belong before those read.
-    #[doc(hidden)]
     pub async fn check_partitions(&self) -> Result<()> {
         let topic = self.client.refreshed(&self.topic.name, false).await?;
         if topic.partitions.len() > self.partition_count() {

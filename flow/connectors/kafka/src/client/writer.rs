@@ -68,7 +68,6 @@ pub struct TopicWriter {
 }
 
 /// A client that a writer either borrows while it opens, or shares for as long as it lives.
-#[doc(hidden)]
 pub trait WriterClient {
     /// Returns the client, and a handle of it if it is shared.
     fn parts(&self) -> (&Client, Option<&Arc<Client>>);
@@ -168,7 +167,6 @@ impl TopicWriter {
     }
 
     /// Returns the partitions that the writer uses, and the size of the largest record.
-    #[doc(hidden)]
     pub fn limits(&self) -> TopicLimits {
         TopicLimits {
             partitions: self.partitions.len(),
@@ -178,7 +176,6 @@ impl TopicWriter {
 
     /// Makes a new writer use at most this many partitions, and none that are added later. Records
     /// without a key go to the first, so that they stay in order too.
-    #[doc(hidden)]
     pub fn keep_partitions(&mut self, count: usize) {
         self.keeps_order = true;
         self.partitions.truncate(count);

@@ -141,7 +141,6 @@ impl Removals {
 
     /// Whether compaction may have removed a record of these ranges in favour of one behind them. Where
     /// the brokers cannot tell, any committed record behind them counts.
-    #[doc(hidden)]
     pub async fn may_have_passed(
         client: &Arc<Client>,
         topic: &str,

@@ -262,7 +262,6 @@ impl ChangeReader {
 
     /// Makes it read past a bad row of a table with a key, and leave out the old rows of updates. The
     /// caller has to [check](Self::check_rows) for bad rows at the end.
-    #[doc(hidden)]
     pub fn awaiting_corrections(mut self) -> Self {
         if !self.events.primary_key.is_empty() {
             self.bad_rows = Some(BTreeMap::new());
@@ -272,7 +271,6 @@ impl ChangeReader {
     }
 
     /// Tells it the timestamp and the partition of a `TRUNCATE` after which it starts to read.
-    #[doc(hidden)]
     pub fn after_truncation(mut self, truncation: Option<(i64, i32)>) -> Self {
         self.former_keys.truncation = truncation;
         self
@@ -280,7 +278,6 @@ impl ChangeReader {
 
     /// Fails if a bad row has been neither replaced nor deleted. `truncation` has the timestamp and the
     /// partition of a `TRUNCATE` that also deletes the older rows of the other partitions.
-    #[doc(hidden)]
     pub fn check_rows(&self, truncation: Option<(i64, i32)>) -> Result<()> {
         let mut rows = self.bad_rows.iter().flatten();
         match rows.find(|((index, _), (time, _))| {
@@ -330,7 +327,6 @@ impl ChangeReader {
     }
 
     /// Whether rows are left that the table's key cannot tell apart, as after its column was renamed.
-    #[doc(hidden)]
     pub fn has_rows_of_former_key(&self) -> bool {
         self.former_keys.are_found()
     }

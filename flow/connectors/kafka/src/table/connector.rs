@@ -18,7 +18,6 @@ pub struct KafkaConnector;
 
 impl KafkaConnector {
     /// Opens the sink of a table outside a job.
-    #[doc(hidden)]
     pub fn sink(table: &Table, context: &Context) -> Result<impl Sink + use<>> {
         KafkaSink::open(table, context)
     }

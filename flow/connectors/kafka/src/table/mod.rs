@@ -49,7 +49,6 @@ use scan::Scan;
 use writer::WriterOptions;
 
 /// What an incomplete view is doing while the records of an input have another definition than its own.
-#[doc(hidden)]
 pub const ALTERED_INPUT: &str = "using a column or a key that was altered in";
 
 const PLAIN: &str = "kafka";

@@ -46,7 +46,6 @@ impl TableFormat {
 
     /// Returns the number of records, and those of the needed columns that come from their values.
     /// Returns `None` if the format gives only rows, and at a bad record, which [`Self::decode`] reports.
-    #[doc(hidden)]
     pub fn decode_columns(
         &self,
         fetched: &Fetched,

@@ -17,7 +17,7 @@ use crate::harness::wait_until;
 async fn read_with_restarts(
     scripts: &Scripts,
     memory_bytes: usize,
-) -> flow_connect::Result<Vec<String>> {
+) -> flow_connector_api::Result<Vec<String>> {
     let warehouse = scripts.workspace.path("warehouse").display().to_string();
     let catalog = open([("catalog-type", "hadoop".into()), ("warehouse", warehouse)].into());
     let (mut values, mut stored) = (Vec::new(), "null".to_owned());

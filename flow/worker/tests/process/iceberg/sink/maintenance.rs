@@ -6,7 +6,7 @@ use std::fs::File;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
-use flow_connect::Error;
+use flow_connector_api::Error;
 use flow_iceberg::catalog::{Catalog, Outcome};
 use flow_iceberg::schema::Layout;
 use flow_iceberg::write::{Definition, Partitioning, Settings, TableWriter};
