@@ -5,14 +5,14 @@
 //! broker refuses to be built with it.
 
 macro_rules! defects {
-    ($(#[$attribute:meta])+ enum $set:ident; $($(#[doc = $about:literal])+ $name:ident,)+) => {
-        $(#[$attribute])+
+    ($($(#[doc = $about:literal])+ $name:ident,)+) => {
+        /// One bug.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum $set {
+        pub enum Defect {
             $($(#[doc = $about])+ $name,)+
         }
 
-        impl $set {
+        impl Defect {
             /// All of them.
             pub const ALL: &[Self] = &[$(Self::$name,)+];
 
@@ -36,9 +36,6 @@ macro_rules! defects {
 }
 
 defects! {
-    /// One bug. The set is released, so further bugs belong in `LaterDefect`.
-    enum Defect;
-
     /// An append counts as durable when its journal block is planned.
     AckBeforeJournal,
     /// A duplicate batch is acknowledged before the original is committed.
@@ -184,12 +181,6 @@ defects! {
     MetadataExpires,
     /// A node that was restored from an old copy votes at once.
     RestoredReplicaVotes,
-}
-
-defects! {
-    /// One bug that was added after 0.4.0.
-    enum LaterDefect;
-
     /// A producer snapshot that the manifest refers to is truncated and written again.
     SnapshotRewrittenInPlace,
     /// A node that has lost its write cache with its power votes without waiting for absent voters.
@@ -204,16 +195,6 @@ defects! {
     ProofNotAwaited,
     /// A damaged replica of two is replaced although the other one was restored.
     ReplacedByRestoredPartner,
-}
-
-#[cfg(not(feature = "defects"))]
-impl LaterDefect {
-    /// Whether the bug is on.
-    #[must_use]
-    #[inline(always)]
-    pub const fn is_on(self) -> bool {
-        false
-    }
 }
 
 /// Whether this build has the switches.
@@ -231,26 +212,10 @@ pub const fn is_on(_defect: Defect) -> bool {
 mod switch {
     use std::cell::Cell;
 
-    use super::{Defect, LaterDefect};
+    use super::Defect;
 
     thread_local! {
         static ON: Cell<Option<Defect>> = const { Cell::new(None) };
-        static LATER_ON: Cell<Option<LaterDefect>> = const { Cell::new(None) };
-    }
-
-    impl LaterDefect {
-        /// Whether the bug is on, on this thread.
-        #[must_use]
-        pub fn is_on(self) -> bool {
-            LATER_ON.get() == Some(self)
-        }
-
-        /// Switches the bug on, on this thread.
-        #[must_use]
-        pub fn switch_on(self) -> Switched {
-            LATER_ON.set(Some(self));
-            Switched(())
-        }
     }
 
     /// Whether a bug is on, on this thread.
@@ -273,7 +238,6 @@ mod switch {
     impl Drop for Switched {
         fn drop(&mut self) {
             ON.set(None);
-            LATER_ON.set(None);
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::io;
 
 use thalweg_model::Offset;
-use thalweg_model::defect::LaterDefect;
+use thalweg_model::defect::{self, Defect};
 
 use super::{ObsoleteFile, OpenError, PartitionLog, ProducerBase};
 use crate::disk::{Disk, DiskFile};
@@ -36,7 +36,7 @@ impl<D: Disk> PartitionLog<D> {
         self.create_deferred_files()?;
         let id = SegmentId::plain(at);
         let file = self.files.file_to_write(id, FileKind::Snapshot)?;
-        if LaterDefect::SnapshotRewrittenInPlace.is_on() {
+        if defect::is_on(Defect::SnapshotRewrittenInPlace) {
             file.set_len(0)?;
         }
         if file.len()? == 0 {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_metadata::MetadataImage;
-use thalweg_model::defect::LaterDefect;
+use thalweg_model::defect::{self, Defect};
 use thalweg_model::{BrokerId, ReplicaId, Tick, TopicPartition};
 use thalweg_replica::Conflicts;
 
@@ -34,7 +34,7 @@ impl Recovery {
         for damaged in report.replicas {
             let (id, own) = damaged.ids().expect("this node has written the report");
             let mut replicas = image.partition(id).into_iter().flat_map(|it| &it.replicas);
-            if led.contains(&id) || LaterDefect::ReplacedByRestoredPartner.is_on() {
+            if led.contains(&id) || defect::is_on(Defect::ReplacedByRestoredPartner) {
                 replaceable.push(damaged);
             } else if let Some(partner) = replicas.find(|replica| replica.id != own) {
                 self.partners.insert((id, partner.id), damaged);

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
-use thalweg_model::defect::LaterDefect;
+use thalweg_model::defect::{self, Defect};
 use thalweg_model::{BrokerId, Tick};
 use thalweg_replica::{CacheScope, Shard};
 
@@ -142,7 +142,7 @@ impl Guard {
         self.history.lost_caches().any(|lost| {
             lost.groups.binary_search(&survey.group.0).is_ok()
                 && (lost.nodes.contains(&node.0) || survey.voters_max() > 3)
-                && !LaterDefect::VotesAfterLosingCache.is_on()
+                && !defect::is_on(Defect::VotesAfterLosingCache)
         })
     }
 }

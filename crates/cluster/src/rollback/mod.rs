@@ -23,7 +23,7 @@ use std::fmt;
 use prost::Message;
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
-use thalweg_model::defect::{self, Defect, LaterDefect};
+use thalweg_model::defect::{self, Defect};
 use thalweg_model::{BrokerId, LogIndex, Now, Term, Tick, Timestamp, TopicPartition, Uuid};
 use thalweg_replica::{DamagedReplica, DiskProblem, Shard};
 
@@ -555,13 +555,13 @@ impl Guard {
             // A damaged replica may have the only copy of what a rollback has lost here. The proof
             // of the rollback comes with a status, which may arrive after the response.
             let is_rolled_back = self.is_rolled_back(&survey);
-            if !LaterDefect::DamagedReplicaNotAwaited.is_on() {
+            if !defect::is_on(Defect::DamagedReplicaNotAwaited) {
                 survey.await_damaged(|node| is_rolled_back || !self.has_status_from(node));
             }
             let awaits_proof = survey.depends_on_proof()
                 && !is_rolled_back
                 && awaits_reports
-                && !LaterDefect::ProofNotAwaited.is_on();
+                && !defect::is_on(Defect::ProofNotAwaited);
             let awaits_logs = self.compare_all_logs(shard, &mut survey, responses, now.tick);
             let may_trust = may_trust
                 && !awaits_logs
@@ -619,7 +619,7 @@ impl Guard {
 
         if is_settled {
             let damaged = shard.damaged().map(DamagedReplica::group);
-            let damaged = damaged.filter(|_| !LaterDefect::RestoreOfDamagedForgotten.is_on());
+            let damaged = damaged.filter(|_| !defect::is_on(Defect::RestoreOfDamagedForgotten));
             self.history.settle(&damaged.collect());
             self.history.was_given_up &= now.tick < self.return_ends;
             self.history.keeps_conflicts &= now.tick < self.return_ends;

@@ -13,7 +13,7 @@ use thalweg_log::disk::Disk;
 use thalweg_log::partition::{Recovered, RecoveredEntry};
 use thalweg_log::write_cache::{CachedEntry, EntryId, FILE_NAME, WriteCache};
 use thalweg_log::{GroupId, PartitionLog};
-use thalweg_model::defect::LaterDefect;
+use thalweg_model::defect::{self, Defect};
 use thalweg_model::{LogIndex, Now, Offset, Tick};
 
 use super::{CachedRun, EntryInFile};
@@ -48,7 +48,7 @@ pub(crate) fn restore_cached<'a, D: Disk + 'a>(
         last.is_some_and(|last| id.term == last.term && id.index > last.index)
     };
     let entries = match read_in_order(disk, &config.dir, is_wanted) {
-        Ok(_) if LaterDefect::CacheNotRestored.is_on() => Vec::new(),
+        Ok(_) if defect::is_on(Defect::CacheNotRestored) => Vec::new(),
         Ok(entries) => entries,
         Err(error) => return (BTreeMap::new(), Err(error)),
     };

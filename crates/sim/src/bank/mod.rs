@@ -3,12 +3,9 @@
 //! A defect that no seed finds is a gap in the simulator, to be closed with a better workload or
 //! check.
 
-mod bug;
 mod known;
 mod run_kinds;
 mod search;
 
-pub use bug::Bug;
 pub use known::is_known;
-pub use search::search_bug;
 pub use search::{Found, Search, search};

@@ -192,6 +192,12 @@ pub(super) const fn run_kinds_for(defect: Defect) -> &'static [RunKind] {
         | Defect::RollLosesWriteBehind
         | Defect::LargeEntryNotSynced => DISK,
         Defect::BulkNotSynced => &[RunKind::Bulk(1), RunKind::Bulk(3), RunKind::PowerLoss],
+        Defect::SnapshotRewrittenInPlace => &[RunKind::PowerLoss],
+        Defect::RestoreOfDamagedForgotten
+        | Defect::DamagedReplicaNotAwaited
+        | Defect::ProofNotAwaited
+        | Defect::ReplacedByRestoredPartner => &[RunKind::Drill],
+        Defect::VotesAfterLosingCache | Defect::CacheNotRestored => &[RunKind::WriteCaching],
         Defect::BulkIntoAnySegment => &[RunKind::Bulk(3)],
         Defect::ReplayCutsFiles => &[RunKind::Large],
         Defect::TruncationReleasedEarly => &[RunKind::Race(Race::Truncation)],

@@ -3,11 +3,10 @@
 use std::cell::RefCell;
 use std::panic::{self, AssertUnwindSafe};
 
-use thalweg_model::defect::Defect;
+use thalweg_model::defect::{self, Defect};
 
-use super::Bug;
 use super::known::recorded_run;
-use super::run_kinds::RunKind;
+use super::run_kinds::{RunKind, run_kinds_for};
 
 thread_local! {
     /// The message of this thread's last panic.
@@ -39,15 +38,9 @@ pub struct Found {
 /// Runs seeds with a defect enabled until a check fails. Returns `None` if all of them pass.
 #[must_use]
 pub fn search(defect: Defect, options: Search) -> Option<Found> {
-    search_bug(Bug::Released(defect), options)
-}
-
-/// Like [`search`], for any defect.
-#[must_use]
-pub fn search_bug(defect: Bug, options: Search) -> Option<Found> {
     let known = recorded_run(defect.name()).filter(|_| options.known_first);
     let all = (1..=options.seeds_max)
-        .flat_map(|seed| defect.run_kinds().iter().map(move |&kind| (kind, seed)));
+        .flat_map(|seed| run_kinds_for(defect).iter().map(move |&kind| (kind, seed)));
     for (runs, (kind, seed)) in (1..).zip(known.into_iter().chain(all)) {
         if let Some(rule) = run_with(defect, kind, seed) {
             return Some(Found {
@@ -62,12 +55,12 @@ pub fn search_bug(defect: Bug, options: Search) -> Option<Found> {
 }
 
 /// Runs one seed with a defect enabled, and returns the violated rule or failed assertion.
-fn run_with(defect: Bug, kind: RunKind, seed: u64) -> Option<String> {
+fn run_with(defect: Defect, kind: RunKind, seed: u64) -> Option<String> {
     panic::set_hook(Box::new(|info| {
         let message = info.payload_as_str().unwrap_or("a panic").to_owned();
         PANIC.with_borrow_mut(|last| *last = message);
     }));
-    let guard = defect.switch_on();
+    let guard = defect::switch_on(defect);
     let outcome = panic::catch_unwind(AssertUnwindSafe(|| kind.run(seed)));
     drop(guard);
     drop(panic::take_hook());

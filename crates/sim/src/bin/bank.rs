@@ -8,7 +8,8 @@
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use thalweg_sim::bank::{Bug, Search, search_bug};
+use thalweg_model::defect::Defect;
+use thalweg_sim::bank::{Search, is_known, search};
 
 const USAGE: &str = "usage: thalweg-bank [--known] [--seeds N] [DEFECT...]";
 
@@ -31,7 +32,11 @@ fn main() -> ExitCode {
                 Some(number) => options.seeds_max = number,
                 None => return usage(),
             },
-            name => match Bug::all().find(|defect| defect.name() == name) {
+            name => match Defect::ALL
+                .iter()
+                .copied()
+                .find(|defect| defect.name() == name)
+            {
                 Some(defect) => defects.push(defect),
                 None => return usage(),
             },
@@ -39,13 +44,13 @@ fn main() -> ExitCode {
     }
 
     if defects.is_empty() {
-        defects = Bug::all().collect();
-        defects.retain(|&defect| !options.known_first || defect.is_known());
+        defects = Defect::ALL.to_vec();
+        defects.retain(|&defect| !options.known_first || is_known(defect));
     }
 
     let mut all_found = true;
     for defect in defects {
-        match search_bug(defect, options) {
+        match search(defect, options) {
             Some(found) => println!(
                 "{}\t{}\t{}\t{}\t{}\t{}",
                 defect.name(),
