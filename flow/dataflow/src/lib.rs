@@ -8,6 +8,7 @@ mod delegation;
 mod flink_functions;
 mod functions;
 mod grammar;
+mod http_client;
 mod imports;
 mod json;
 mod model;
@@ -26,10 +27,10 @@ pub use flow_udf::Policy;
 pub use flow_udf::flink::LIB_SETTING;
 use flow_udf::{Fault, Guest, JavaScript, Language, Module, Program, Python, SharedHost, Wasm};
 pub use functions::{Declarations, Functions};
+pub use http_client::{HttpClient, HttpResponse};
 pub use model::Dataflow;
 pub use plan::{is_state_topic, state_topic_prefix};
 use runtime::http::Http;
-pub use runtime::http::http_agent;
 pub use schedule::Schedule;
 
 /// Text of an operator's error that is kept: it goes to the status topic.

@@ -1,13 +1,12 @@
 //! Aggregate functions and their types.
 
+use std::fmt;
+
 use flow_expr::ExprKind;
 use flow_model::DataType;
 use flow_model::aggregation::SharedFunction;
 
 use crate::{Keyed, Operator, Plan};
-
-/// No decimal has this scale, so it marks the call of a function that the user wrote.
-const USER_SCALE: u8 = u8::MAX;
 
 /// What an aggregate computes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +34,9 @@ pub enum Reducer {
     Rank,
     DenseRank,
     Percentile,
+    /// A function that the user wrote. Its [arguments](flow_expr::aggregate_arguments) are packed
+    /// in one column. Like `ARRAY_AGG`, it depends on all rows and on their order.
+    User,
 }
 
 impl Reducer {
@@ -45,7 +47,8 @@ impl Reducer {
             | Self::Collect
             | Self::JsonArrayAgg
             | Self::JsonObjectAgg
-            | Self::Percentile => true,
+            | Self::Percentile
+            | Self::User => true,
             Self::Count
             | Self::Sum
             | Self::Avg
@@ -96,7 +99,7 @@ pub const AGGREGATES: &[(&str, Reducer)] = &[
 ];
 
 /// One aggregate call.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct Aggregate {
     /// The function.
     pub reducer: Reducer,
@@ -112,7 +115,30 @@ pub struct Aggregate {
     pub data_type: DataType,
 }
 
+/// Stored fingerprints hash this text, so it never changes.
+impl fmt::Debug for Aggregate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (reducer, scale) = self.fingerprinted();
+        f.debug_struct("Aggregate")
+            .field("reducer", &reducer)
+            .field("arguments", &self.arguments)
+            .field("distinct", &self.distinct)
+            .field("filter", &self.filter)
+            .field("scale", &scale)
+            .field("data_type", &self.data_type)
+            .finish()
+    }
+}
+
 impl Aggregate {
+    /// The function and the scale by which stored fingerprints know the call.
+    pub(crate) fn fingerprinted(&self) -> (Reducer, u8) {
+        match self.reducer {
+            Reducer::User => (Reducer::ArrayAgg, u8::MAX),
+            reducer => (reducer, self.scale),
+        }
+    }
+
     /// A plain call, of arguments without a scale.
     pub fn new(reducer: Reducer, arguments: Vec<usize>, data_type: DataType) -> Self {
         Self {
@@ -125,19 +151,9 @@ impl Aggregate {
         }
     }
 
-    /// The call of a function that the user wrote, whose
-    /// [arguments](flow_expr::aggregate_arguments) are in `column`. Rewrites take it for
-    /// `ARRAY_AGG`, since that also depends on all rows and on their order.
-    pub fn of_user(column: usize, data_type: DataType) -> Self {
-        Self {
-            scale: USER_SCALE,
-            ..Self::new(Reducer::ArrayAgg, vec![column], data_type)
-        }
-    }
-
-    /// Whether it calls a function [that the user wrote](Self::of_user).
+    /// Whether it calls a function that the user wrote.
     pub(crate) fn is_of_user(&self) -> bool {
-        self.scale == USER_SCALE
+        self.reducer == Reducer::User
     }
 
     /// Whether it is a variance that gives only the text of its [spread](flow_model::exact::spread).
@@ -197,6 +213,7 @@ impl Operator {
             | Keyed::Normalize
             | Keyed::Materialize
             | Keyed::OldRows(_)
+            | Keyed::During(_)
             | Keyed::Sort(..) => false,
         }
     }

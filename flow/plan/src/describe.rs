@@ -72,7 +72,7 @@ impl Operator {
                 Keyed::Normalize => "Normalize",
                 Keyed::Materialize => "Materialize",
                 Keyed::OldRows(_) => "OldRows",
-                Keyed::Sort(..) if logic.is_during() => "During",
+                Keyed::During(_) => "During",
                 Keyed::Sort(..) => "Sort",
                 Keyed::Pattern(_) => "Match",
             },
@@ -192,6 +192,7 @@ impl Plan {
                         list(pattern.order.iter().map(order))
                     ),
                     Keyed::Sort(_, keys) => list(keys.iter().map(order)),
+                    Keyed::During(_) => String::new(),
                     Keyed::Normalize | Keyed::Materialize => "rows".to_owned(),
                     Keyed::OldRows(old_rows) if old_rows.is_unique => "one row".to_owned(),
                     Keyed::OldRows(_) => "rows".to_owned(),

@@ -73,6 +73,7 @@ fn needs_all_ties(logic: &Keyed, side: usize) -> bool {
         Keyed::Pattern(pattern) => !pattern.order.is_empty(),
         Keyed::Join(_)
         | Keyed::SortedOver(_)
+        | Keyed::During(_)
         | Keyed::Normalize
         | Keyed::Materialize
         | Keyed::OldRows(_) => false,
@@ -84,7 +85,7 @@ fn time_of_input(operator: &Operator, side: usize) -> Option<Time> {
         Operator::Windows(time, _) => Some(*time),
         Operator::Keyed { logic, .. } => match logic {
             Keyed::MergedWindows(merged) => Some(merged.time),
-            Keyed::Sessions(time, _) | Keyed::Over(time, ..) => Some(*time),
+            Keyed::Sessions(time, _) | Keyed::Over(time, ..) | Keyed::During(time) => Some(*time),
             Keyed::Pattern(pattern) => Some(pattern.time),
             Keyed::Sort(time, _) => *time,
             Keyed::IntervalJoin(_, times, _) | Keyed::TemporalJoin(_, times) => Some(times[side]),

@@ -69,8 +69,6 @@ pub struct Fingerprint {
     pub watermarks: BTreeSet<u64>,
     /// Whether the result can depend on the order or the speed at which the input was read.
     is_order_dependent: bool,
-    /// Whether it can depend on that order even if no row is late or expires.
-    has_ties: bool,
     /// What decides the rows, and each column, besides the input.
     row_influence: Option<&'static str>,
     column_influences: Vec<Option<&'static str>>,
@@ -98,11 +96,6 @@ impl Fingerprint {
     /// Whether every run over the same input has the same rows, whatever their values are.
     pub(crate) fn has_repeatable_rows(&self) -> bool {
         !self.is_order_dependent && self.timing.is_empty() && self.row_influence.is_none()
-    }
-
-    /// Whether the order of the input matters even if no row is late or expires.
-    pub fn has_ties(&self) -> bool {
-        self.has_ties
     }
 
     fn select(&self, columns: &[usize]) -> Vec<u64> {
@@ -340,7 +333,6 @@ impl Pass<'_> {
             own.timing.extend(other.timing.iter().cloned());
             own.watermarks.extend(&other.watermarks);
             own.is_order_dependent |= other.is_order_dependent;
-            own.has_ties |= other.has_ties;
             own.row_influence = own.row_influence.or(other.row_influence);
         }
         own
@@ -490,21 +482,13 @@ impl Pass<'_> {
         own.is_order_dependent |=
             (0..node.inputs.len()).any(|side| node.ttl_of_input(side).is_some());
         own.decide_by(key.iter().copied());
-        own.has_ties |= match logic {
-            Keyed::Aggregate(calls, _) => !calls.iter().all(|it| commutes(it, input)),
-            Keyed::MergedWindows(merged) => !merged.calls.iter().all(|it| commutes(it, input)),
-            Keyed::Normalize | Keyed::OldRows(_) | Keyed::Join(_) | Keyed::IntervalJoin(..) => {
-                false
-            }
-            _ => true,
-        };
 
         match logic {
             // These change how a table is expressed as changes, and not its rows.
             Keyed::Normalize | Keyed::OldRows(_) => {}
             Keyed::Materialize => own.is_order_dependent = true,
             // A replay gives the rows of another moment, which are as right.
-            _ if logic.is_during() => {
+            Keyed::During(_) => {
                 (own.rows, own.is_order_dependent) = (digest(&(own.rows, kind)), true)
             }
             Keyed::Aggregate(calls, window) => {
@@ -521,7 +505,7 @@ impl Pass<'_> {
                 let results = calls.iter().map(|call| {
                     digest(&(
                         own.rows,
-                        call.reducer,
+                        call.fingerprinted().0,
                         call.distinct,
                         own.select(&call.arguments),
                         call.arguments.first().map(|at| widths[*at]),

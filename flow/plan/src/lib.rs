@@ -13,7 +13,6 @@ mod identity;
 mod late_firing;
 mod late_guards;
 mod lineage;
-mod lookup_retry;
 mod merge_windows;
 mod node;
 mod old_rows;
@@ -35,14 +34,14 @@ pub use fingerprint::{Fingerprint, digest};
 use flow_model::Zone;
 pub use identity::Identity;
 pub use late_firing::LateFiring;
-pub use lookup_retry::Retry;
 pub use node::{
     Attribute, Clock, Frame, Join, JoinKind, Keyed, Lookup, MergedWindows, Node, OldRows, Operator,
-    Rank, Role, Service, SortKey, SortedOver, Time, UnknownRows, WindowShape, Windows,
+    Rank, Retry, Role, Service, SortKey, SortedOver, Time, UnknownRows, WindowShape, Windows,
 };
 pub use pattern::{Pattern, Quantifier, Reference, Skip, Summary, Variable};
 pub use replay::{Derivation, ReleaseTime, WindowedInput};
 pub use table::{Column, Position, Sink, Source, Table};
+pub use views::{Findings, SourceTypes};
 
 /// A job.
 #[derive(Debug, Clone)]
@@ -55,6 +54,10 @@ pub struct Plan {
     pub nodes: Vec<Node>,
     /// What `SET` said.
     pub settings: Settings,
+    /// What the planner has found out.
+    pub findings: Findings,
+    /// The [ids](Self::source_ids) that do not follow from the names of their tables, by source.
+    kept_source_ids: BTreeMap<usize, String>,
     /// Its states as [`Self::optimize`] has named them. Empty before that.
     pub named_states: Vec<StateDescription>,
     /// For a job that has state of format 1, the plan with that format's operators, if they differ.
@@ -71,6 +74,8 @@ impl Plan {
             sinks: Vec::new(),
             nodes: Vec::new(),
             settings,
+            findings: Findings::default(),
+            kept_source_ids: BTreeMap::new(),
             named_states: Vec::new(),
             earlier: None,
             hive_catalogs: Vec::new(),
@@ -79,7 +84,7 @@ impl Plan {
 
     /// Turns the operators of a script, as the planner made them, into those that run.
     /// `stores_rows` says whether a sink keeps what it gets, and so needs complete retractions.
-    pub fn optimize_for(&mut self, stores_rows: &dyn Fn(&Table) -> bool) {
+    pub fn optimize(&mut self, stores_rows: &dyn Fn(&Table) -> bool) {
         let mut earlier = self.clone();
         self.rewrite(true, stores_rows);
 

@@ -134,6 +134,17 @@ pub struct Lookup {
     /// Whether each input row gives one row, whose last value lists the results. Only an
     /// [`OldRows`] that [is grouped](OldRows::is_grouped) reads such rows.
     pub is_grouped: bool,
+    /// What a `LOOKUP` hint asks for.
+    pub retry: Option<Retry>,
+}
+
+/// How a key without rows is looked up again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Retry {
+    /// The pause before each retry.
+    pub delay_ms: u64,
+    /// The most retries after the first lookup.
+    pub count: u32,
 }
 
 impl Lookup {
@@ -195,27 +206,11 @@ pub enum Keyed {
     OldRows(OldRows),
     /// Emits net rows in order: as the watermark passes their time, or at the end of input.
     Sort(Option<Time>, Vec<SortKey>),
+    /// Shows each row while the wall clock is in a period. Its key is the start of that period,
+    /// which is this time, and its end.
+    During(Time),
     /// `MATCH_RECOGNIZE`.
     Pattern(Pattern),
-}
-
-impl Keyed {
-    /// Returns the operator that shows each row while the wall clock is in a period. Its key is the
-    /// start of that period, in this column, and its end. No real sort is by the wall clock.
-    pub fn during(column: usize) -> Self {
-        Self::Sort(
-            Some(Time {
-                column,
-                clock: Clock::Processing,
-            }),
-            Vec::new(),
-        )
-    }
-
-    /// Whether it is [that operator](Self::during).
-    pub fn is_during(&self) -> bool {
-        matches!(self, Self::Sort(Some(time), _) if time.clock == Clock::Processing)
-    }
 }
 
 /// Stores rows, so that their retractions are exact.

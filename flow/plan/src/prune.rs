@@ -198,6 +198,7 @@ impl Plan {
                         whole.extend(inputs_of(std::slice::from_ref(&over.call)));
                         whole.extend(over.order.iter().map(|key| key.column));
                     }
+                    Keyed::During(start) => whole.extend([start.column]),
                     Keyed::Sort(time, order) => {
                         whole.extend(time.map(|time| time.column));
                         whole.extend(order.iter().map(|key| key.column));

@@ -229,6 +229,7 @@ impl Derivation {
             },
             Keyed::Over(time, ..)
             | Keyed::Sort(Some(time), _)
+            | Keyed::During(time)
             | Keyed::TemporalJoin(_, [time, _]) => {
                 self.wait_for(*time);
                 self.release_times[time.column] = Some(ReleaseTime::Row);

@@ -2,11 +2,6 @@
 
 use crate::{Operator, Plan};
 
-/// The setting that holds the id of a source. A script cannot set it.
-fn setting(source: usize) -> String {
-    format!("thalweg.source-id.{source}")
-}
-
 impl Plan {
     /// Returns a unique id for each source. By default it is the name of the source's table, with
     /// `#2` and so on for further scans of that table.
@@ -16,7 +11,7 @@ impl Plan {
             let scans = self.sources[..=index]
                 .iter()
                 .filter(|it| it.table.name == *name);
-            match (self.settings.all.get(&setting(index)), scans.count()) {
+            match (self.kept_source_ids.get(&index), scans.count()) {
                 (Some(id), _) => id.clone(),
                 (None, 1) => name.clone(),
                 (None, count) => format!("{name}#{count}"),
@@ -29,7 +24,7 @@ impl Plan {
     pub fn set_source_ids(&mut self, ids: Vec<String>) {
         for (index, (old, new)) in self.source_ids().into_iter().zip(ids).enumerate() {
             if old != new {
-                self.settings.all.insert(setting(index), new);
+                self.kept_source_ids.insert(index, new);
             }
         }
     }

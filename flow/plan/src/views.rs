@@ -4,23 +4,36 @@
 //! The operators of a view treat their input as a multiset. They may handle its changes in any order
 //! in which no row is retracted before it is added, so a key is unique only when all work is done.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use flow_expr::Expr;
-use flow_model::SOURCE_TYPE;
 
 use crate::expressions::{is_computed, is_repeatable, is_volatile};
 use crate::{Keyed, Node, Operator, Plan, Reducer, Table};
 
-/// The start of the settings that hold the planner's findings about a table that the job writes.
-const FINDING: &str = "planned.";
-const EXACT: &str = "exact";
-const VIEW: &str = "view";
-const READ: &str = "read";
-const DEPARTS: &str = "departs";
-const EARLIER: &str = "earlier";
-const LATE_TOTAL: &str = "late-total";
+/// The text of the [`flow_model::SourceType`] of each column that has one, by table and column.
+pub type SourceTypes = BTreeMap<String, BTreeMap<String, String>>;
 
-fn finding(table: &str, what: &str) -> String {
-    format!("{FINDING}{table}/{what}")
+/// What the planner has found out about a script. The sets hold the names of written tables.
+#[derive(Debug, Clone, Default)]
+pub struct Findings {
+    exact: BTreeSet<String>,
+    views: BTreeSet<String>,
+    earlier: BTreeSet<String>,
+    /// Whether a statement has an expression or a clause to which its rules, those of release 0.5.0,
+    /// give another meaning than PostgreSQL.
+    pub departs_from_query: bool,
+    /// Whether a statement with the rules of release 0.5.0 has a total that appears only with the
+    /// first row of its input.
+    pub has_late_total: bool,
+    /// The types of the columns that the job writes.
+    pub written_types: SourceTypes,
+    /// The types with which the columns that the job reads were planned.
+    pub read_types: SourceTypes,
+}
+
+fn types_of(types: &SourceTypes, table: &str) -> Vec<(String, String)> {
+    Vec::from_iter(types.get(table).cloned().unwrap_or_default())
 }
 
 /// Whether the rows of a node depend only on the current rows of its inputs, and not on their history.
@@ -41,9 +54,10 @@ fn is_timeless(node: &Node) -> bool {
                 Keyed::Join(join) => join.condition.iter().all(is_pure),
                 Keyed::Rank(rank) => rank.window.is_none(),
                 Keyed::SortedOver(over) => !over.is_batch && !can_fail(over.call.reducer),
-                other => {
-                    other.is_during() || matches!(other, Keyed::Normalize | Keyed::Materialize)
-                }
+                other => matches!(
+                    other,
+                    Keyed::During(_) | Keyed::Normalize | Keyed::Materialize
+                ),
             };
             is_supported && !expires && !node.operator.has_user_aggregate()
         }
@@ -68,7 +82,6 @@ impl Plan {
     /// views among them. `is_owned` says whether a table has only this job's rows. Call it before
     /// the plan is optimized.
     pub fn find_views(&mut self, exact: &[usize], is_owned: &dyn Fn(&Table) -> bool) {
-        self.settings.all.retain(|key, _| !key.starts_with(FINDING));
         let mut views = exact.to_vec();
         views.retain(|sink| self.can_be_view(*sink, is_owned(&self.sinks[*sink].table)));
         // Another statement needs each change of an operator that it shares, in order.
@@ -82,14 +95,9 @@ impl Plan {
                 break;
             }
         }
-        for (sinks, what) in [(exact, EXACT), (&views[..], VIEW)] {
-            let keys = sinks
-                .iter()
-                .map(|sink| finding(&self.sinks[*sink].table.name, what));
-            self.settings
-                .all
-                .extend(keys.map(|key| (key, String::new())));
-        }
+        let name = |sink: &usize| self.sinks[*sink].table.name.clone();
+        self.findings.exact = exact.iter().map(name).collect();
+        self.findings.views = views.iter().map(name).collect();
     }
 
     fn can_be_view(&self, sink: usize, is_owned: bool) -> bool {
@@ -123,54 +131,20 @@ impl Plan {
         self.reachable(|at| matches!(self.nodes[at].operator, Operator::Sink(it) if is_chosen(it)))
     }
 
-    fn has_finding(&self, sink: usize, what: &str) -> bool {
-        let key = finding(&self.sinks[sink].table.name, what);
-        self.settings.all.contains_key(&key)
-    }
-
     /// Whether the statement of a sink has PostgreSQL's semantics, and was not planned by release
     /// 0.5.0 or earlier.
     pub fn is_exact(&self, sink: usize) -> bool {
-        self.has_finding(sink, EXACT)
-    }
-
-    /// Records what [`Self::departs_from_query`] returns. Call it after [`Self::find_views`].
-    pub fn set_departs_from_query(&mut self) {
-        self.settings
-            .all
-            .insert(finding("", DEPARTS), String::new());
-    }
-
-    /// Whether a statement has an expression or a clause to which its rules, those of release 0.5.0,
-    /// give another meaning than PostgreSQL.
-    pub fn departs_from_query(&self) -> bool {
-        self.settings.all.contains_key(&finding("", DEPARTS))
-    }
-
-    /// Records what [`Self::has_late_total`] returns. Call it after [`Self::find_views`].
-    pub fn set_has_late_total(&mut self) {
-        self.settings
-            .all
-            .insert(finding("", LATE_TOTAL), String::new());
-    }
-
-    /// Whether a statement with the rules of release 0.5.0 has a total that appears only with the
-    /// first row of its input.
-    pub fn has_late_total(&self) -> bool {
-        self.settings.all.contains_key(&finding("", LATE_TOTAL))
+        self.findings.exact.contains(&self.sinks[sink].table.name)
     }
 
     /// Records the sinks whose statements have PostgreSQL's semantics by the rules of release 0.5.0.
-    /// Call it after [`Self::find_views`].
     pub fn set_earlier_sinks(&mut self, earlier: &[usize]) {
         for sink in earlier {
             // A finding is about a table, which a statement with Flink's semantics may write too.
             let name = &self.sinks[*sink].table.name;
             let mut sinks = self.sinks.iter().enumerate();
             if sinks.all(|(at, it)| it.table.name != *name || earlier.contains(&at)) {
-                self.settings
-                    .all
-                    .insert(finding(name, EARLIER), String::new());
+                self.findings.earlier.insert(name.clone());
             }
         }
     }
@@ -178,12 +152,12 @@ impl Plan {
     /// Whether a node feeds only [such sinks](Self::set_earlier_sinks), so that a sum which overflows
     /// is an error.
     pub fn checks_sums(&self, node: usize) -> bool {
-        !self.feeding(|sink| !self.has_finding(sink, EARLIER))[node]
+        !self.feeding(|sink| !self.findings.earlier.contains(&self.sinks[sink].table.name))[node]
     }
 
     /// Whether a sink gets only the net change of each commit.
     pub fn is_view(&self, sink: usize) -> bool {
-        self.has_finding(sink, VIEW)
+        self.findings.views.contains(&self.sinks[sink].table.name)
     }
 
     /// Whether the aggregates of a node are computed as in PostgreSQL.
@@ -207,7 +181,10 @@ impl Plan {
                 ..
             } => self.nodes[node.inputs[0]].updates,
             Operator::Keyed { logic, .. } => {
-                logic.is_during() || matches!(logic, Keyed::Join(_) | Keyed::SortedOver(_))
+                matches!(
+                    logic,
+                    Keyed::During(_) | Keyed::Join(_) | Keyed::SortedOver(_)
+                )
             }
             other => matches!(other, Operator::Sink(_)),
         };
@@ -225,28 +202,13 @@ impl Plan {
         }
     }
 
-    /// Records the [`flow_model::SourceType`] of a column that the job writes.
-    pub fn set_source_type(&mut self, table: &str, column: &str, text: String) {
-        self.settings
-            .all
-            .insert(finding(table, SOURCE_TYPE) + column, text);
-    }
-
     /// Returns the columns of a written table that have a source type, each with its text.
     pub fn source_types(&self, table: &str) -> Vec<(String, String)> {
-        let (prefix, settings) = (finding(table, SOURCE_TYPE), self.settings.all.iter());
-        settings
-            .filter_map(|(key, text)| Some((key.strip_prefix(&prefix)?.to_owned(), text.clone())))
-            .collect()
-    }
-
-    /// Records the source type with which a column that the job reads was planned.
-    pub fn set_read_type(&mut self, table: &str, column: &str, text: String) {
-        self.set_source_type(&finding(table, READ), column, text);
+        types_of(&self.findings.written_types, table)
     }
 
     /// Like [`Self::source_types`], for a table that the job reads.
     pub fn read_types(&self, table: &str) -> Vec<(String, String)> {
-        self.source_types(&finding(table, READ))
+        types_of(&self.findings.read_types, table)
     }
 }

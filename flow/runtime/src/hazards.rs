@@ -115,7 +115,7 @@ pub(crate) struct Hazards {
     /// Whether a sum can leave the range of its type. Those releases then went on with an infinity, or
     /// with NULL and a new sum, and the job's state need not show that they did.
     may_have_overflowed: bool,
-    /// Whether it [departs from its query](Plan::departs_from_query), or can mistake NaN.
+    /// Whether it [departs from its query](flow_plan::Findings::departs_from_query), or can mistake NaN.
     departs: bool,
     uses: Vec<(Column, Use)>,
     /// The topics that it reads as captured tables.
@@ -212,7 +212,7 @@ impl Hazards {
 
     fn in_plan_of(job: &Job, undeclared: Vec<bool>) -> Self {
         let (mut hazards, definitions) = (Self::default(), job.definitions());
-        hazards.departs = job.plan.departs_from_query();
+        hazards.departs = job.plan.findings.departs_from_query;
         let prefix = format!("read {TYPED_SCHEMA}/");
         for question in definitions.keys() {
             let topic = question.strip_prefix(&prefix);
@@ -339,7 +339,7 @@ impl Hazards {
             }
             Keyed::Rank(rank) => (&[], &rank.order, false),
             Keyed::Sort(_, order) => (&[], order, false),
-            Keyed::Sessions(..) => (&[], &[], false),
+            Keyed::Sessions(..) | Keyed::During(_) => (&[], &[], false),
             // Its conditions and measures may do anything with any column.
             Keyed::Pattern(_) => {
                 for origin in &input {

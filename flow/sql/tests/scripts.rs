@@ -479,7 +479,7 @@ fn a_lookup_hint_gives_retries_to_the_table_that_it_names() {
             JOIN t FOR SYSTEM_TIME AS OF a.p x ON a.v = x.k JOIN t FOR SYSTEM_TIME AS OF a.p y ON a.v = y.k"
         ));
         let retry =
-            |(_, lookup): (_, &flow_plan::Lookup)| lookup.retry().map(|it| (it.delay_ms, it.count));
+            |(_, lookup): (_, &flow_plan::Lookup)| lookup.retry.map(|it| (it.delay_ms, it.count));
         planned.map(|plan| Vec::from_iter(plan.lookups().map(retry)))
     };
     let retry = "'retry-predicate'='lookup_miss', 'retry-strategy'='fixed_delay', 'fixed-delay'='5s', 'max-attempts'='3'";

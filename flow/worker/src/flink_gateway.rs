@@ -2,23 +2,22 @@
 
 use std::time::Duration;
 
+use flow_dataflow::HttpClient;
 use serde_json::{Value, json};
-use ureq::http::Response;
-use ureq::{Agent, Body};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Closed when dropped. The jobs that it submitted keep running.
 pub(crate) struct Session {
-    agent: Agent,
+    client: HttpClient,
     url: String,
 }
 
 impl Session {
     pub(crate) fn open(gateway: &str, properties: &Value) -> Result<Self, String> {
         // Scripts hold credentials, so they go to the given address only.
-        let agent = flow_dataflow::http_agent(REQUEST_TIMEOUT);
+        let client = HttpClient::new(REQUEST_TIMEOUT);
         let scheme = if gateway.contains("://") {
             ""
         } else {
@@ -27,29 +26,29 @@ impl Session {
         let sessions = format!("{scheme}{}/v2/sessions", gateway.trim_end_matches('/'));
         // Without a user and password.
         let gateway = gateway.rsplit('@').next().unwrap_or_default();
-        let handle = body(agent.post(&sessions).send_json(json!({ "properties": properties })))
+        let handle = call(&client, "POST", &sessions, Some(json!({ "properties": properties })))
             .and_then(|response| handle(&response, "sessionHandle"))
             .map_err(|cause| format!("cannot open a session at {gateway}: {cause}. The address must be Flink's SQL Gateway (usually port 8083), not its web UI"))?;
         Ok(Self {
-            agent,
+            client,
             url: format!("{sessions}/{handle}"),
         })
     }
 
     /// Executes one statement, and returns the id of the job that it started, if any.
     pub(crate) fn execute(&self, statement: &str) -> Result<Option<String>, String> {
-        let accepted = body(
-            self.agent
-                .post(format!("{}/statements", self.url))
-                .send_json(json!({ "statement": statement })),
-        )?;
+        let (url, body) = (
+            format!("{}/statements", self.url),
+            json!({ "statement": statement }),
+        );
+        let accepted = call(&self.client, "POST", &url, Some(body))?;
         let url = format!(
             "{}/operations/{}/result/0",
             self.url,
             handle(&accepted, "operationHandle")?
         );
         loop {
-            let result = body(self.agent.get(&url).call())?;
+            let result = call(&self.client, "GET", &url, None)?;
             if result["resultType"] != "NOT_READY" {
                 return Ok(result["jobID"].as_str().map(str::to_owned));
             }
@@ -61,7 +60,7 @@ impl Session {
 impl Drop for Session {
     fn drop(&mut self) {
         // The gateway also closes idle sessions by itself.
-        let _ = self.agent.delete(&self.url).call();
+        let _ = call(&self.client, "DELETE", &self.url, None);
     }
 }
 
@@ -72,10 +71,17 @@ fn handle(response: &Value, name: &str) -> Result<String, String> {
         .ok_or_else(|| format!("the response has no {name}"))
 }
 
-fn body(response: Result<Response<Body>, ureq::Error>) -> Result<Value, String> {
-    let mut response = response.map_err(|cause| cause.to_string())?;
-    let json = response.body_mut().read_json::<Value>();
-    if response.status().is_success() {
+fn call(
+    client: &HttpClient,
+    method: &str,
+    url: &str,
+    body: Option<Value>,
+) -> Result<Value, String> {
+    let headers = [("content-type".to_owned(), "application/json".to_owned())];
+    let body = body.map(|it| it.to_string()).unwrap_or_default();
+    let response = client.send(method, url, &headers, body.as_bytes())?;
+    let json = serde_json::from_slice::<Value>(&response.body);
+    if response.status.is_success() {
         return json.map_err(|cause| cause.to_string());
     }
     // The last error is a Java stack trace, whose last cause says what is wrong.
@@ -84,8 +90,5 @@ fn body(response: Result<Response<Body>, ureq::Error>) -> Result<Value, String> 
         .as_array()
         .and_then(|errors| errors.last()?.as_str());
     let cause = trace.and_then(|trace| trace.rsplit("Caused by: ").next()?.split("\n\t").next());
-    Err(cause.map_or_else(
-        || format!("HTTP status {}", response.status()),
-        str::to_owned,
-    ))
+    Err(cause.map_or_else(|| format!("HTTP status {}", response.status), str::to_owned))
 }

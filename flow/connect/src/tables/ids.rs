@@ -8,14 +8,9 @@ use flow_state::{Checkpoints, LocalStore};
 
 use super::location;
 
-/// Returns a unique id for each source, made from its table's name.
-pub fn source_ids(plan: &Plan) -> Vec<String> {
-    plan.source_ids()
-}
-
 /// Returns the owner of each source's checkpoints.
 pub fn source_owners(plan: &Plan) -> Vec<String> {
-    let sources = plan.sources.iter().zip(source_ids(plan));
+    let sources = plan.sources.iter().zip(plan.source_ids());
     sources
         .map(|(source, id)| format!("source {id} {}", location(&source.table)))
         .collect()

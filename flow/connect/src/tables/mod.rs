@@ -15,7 +15,7 @@ use flow_state::{Checkpoints, Result};
 
 use crate::registry::{DATAFLOW_TABLES, TABLES};
 
-pub use ids::{sink_ids, source_checkpoints, source_ids, source_owners};
+pub use ids::{sink_ids, source_checkpoints, source_owners};
 pub use planning::{BuiltIn, EMIT_STRATEGY, idle_timeout};
 pub use secrets::holds_password;
 

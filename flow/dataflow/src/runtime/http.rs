@@ -1,17 +1,11 @@
 //! HTTP requests of operators, to the hosts that the process allows.
 
-use std::time::Duration;
-
 use flow_udf::Policy;
+use reqwest::Url;
 use serde::Deserialize;
-use thalweg_credentials::keystore;
-use ureq::Agent;
-use ureq::http::{Request, Uri};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
+use crate::http_client::HttpClient;
 use crate::json::put;
-
-const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 
 /// The URL, method and headers of an operator's request.
 #[derive(Deserialize)]
@@ -23,7 +17,7 @@ struct Head {
 
 /// The HTTP client of operators, with the hosts that they may reach.
 pub(crate) struct Http {
-    agent: Agent,
+    client: HttpClient,
     hosts: Vec<String>,
 }
 
@@ -40,30 +34,11 @@ fn allows(entry: &str, host: &str, port: u16, default_port: u16) -> bool {
     port == allowed_port && suffix.map_or(name == host, |suffix| host.ends_with(suffix))
 }
 
-/// A client that trusts the machine's CA certificates, or Mozilla's if it has none. It follows no
-/// redirects, which could lead to any host.
-pub fn http_agent(timeout: Duration) -> Agent {
-    // Fails only if a provider is installed already.
-    #[expect(deprecated, reason = "the project uses ring throughout")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
-    let roots = keystore::system_certificates().map_or(RootCerts::WebPki, |all| {
-        all.iter()
-            .map(|der| Certificate::from_der(der).to_owned())
-            .into()
-    });
-    let config = Agent::config_builder()
-        .tls_config(TlsConfig::builder().root_certs(roots).build())
-        .timeout_global(Some(timeout))
-        .http_status_as_error(false)
-        .max_redirects(0);
-    config.build().into()
-}
-
 impl Http {
     pub(crate) fn new(policy: &Policy) -> Self {
         Self {
             // Leaves the operator time to handle the error.
-            agent: http_agent(policy.timeout / 2),
+            client: HttpClient::new(policy.timeout / 2),
             hosts: policy.http_hosts.clone(),
         }
     }
@@ -73,16 +48,16 @@ impl Http {
     pub(crate) fn send(&self, head: &[u8], body: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
         let head: Head = serde_json::from_slice(head)
             .map_err(|_| "a URL, a method and headers must be strings")?;
-        let uri: Uri = head
+        let url: Url = head
             .url
             .parse()
             .map_err(|cause| format!("not a valid URL: {cause}"))?;
-        let (host, default_port) = match (uri.host(), uri.scheme_str()) {
-            (Some(host), Some("http")) => (host, 80),
-            (Some(host), Some("https")) => (host, 443),
+        let (host, default_port) = match (url.host_str(), url.scheme()) {
+            (Some(host), "http") => (host, 80),
+            (Some(host), "https") => (host, 443),
             _ => return Err("a URL must start with http:// or https://".to_owned()),
         };
-        let port = uri.port_u16().unwrap_or(default_port);
+        let port = url.port().unwrap_or(default_port);
         let name = if port == default_port {
             host.to_owned()
         } else {
@@ -97,34 +72,21 @@ impl Http {
                 "HTTP calls to {name} are not allowed; start the process with --allow-http {name}"
             ));
         }
-        let mut request = Request::builder()
-            .method(head.method.to_uppercase().as_str())
-            .uri(&uri);
-        for (name, value) in head.headers {
-            request = request.header(name, value);
-        }
-        let failed = |cause: ureq::Error| format!("the request to {name} failed: {cause}");
-        let request = request.body(body).map_err(|cause| failed(cause.into()))?;
-        let response = match body {
-            [] if request.method().is_safe() => self.agent.run(request.map(|_| ())),
-            _ => self.agent.run(request),
-        };
-        let (head, body) = response.map_err(failed)?.into_parts();
-        let body = body
-            .into_with_config()
-            .limit(RESPONSE_BYTES_MAX)
-            .read_to_vec()
-            .map_err(failed)?;
-        let headers = head
+        let method = head.method.to_uppercase();
+        let response = self
+            .client
+            .send(&method, url.as_str(), &head.headers, body)
+            .map_err(|cause| format!("the request to {name} failed: {cause}"))?;
+        let headers = response
             .headers
             .iter()
             .map(|(name, it)| (name.as_str(), String::from_utf8_lossy(it.as_bytes())));
         put(
             out,
-            &serde_json::json!({"status": head.status.as_u16(), "headers": Vec::from_iter(headers)}),
+            &serde_json::json!({"status": response.status.as_u16(), "headers": Vec::from_iter(headers)}),
         );
         out.push(b'\n');
-        out.extend(body);
+        out.extend(response.body);
         Ok(())
     }
 }

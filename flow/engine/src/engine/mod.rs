@@ -568,10 +568,10 @@ impl Engine {
             || operators.any(KeyedOperator::has_lost_digits)
     }
 
-    /// Whether a [late total](Plan::has_late_total) may be missing from the results of the last epoch.
+    /// Whether a [late total](flow_plan::Findings::has_late_total) may be missing from the results of the last epoch.
     pub fn may_lack_total(&self) -> bool {
         let mut operators = self.stages.iter().flat_map(|stage| &stage.keyed);
-        self.plan.has_late_total() && operators.any(KeyedOperator::lacks_groups)
+        self.plan.findings.has_late_total && operators.any(KeyedOperator::lacks_groups)
     }
 
     fn census(&mut self, purpose: Purpose) -> Census {

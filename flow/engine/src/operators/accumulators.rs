@@ -345,7 +345,7 @@ impl Call {
                 R::Rank | R::DenseRank | R::Lag | R::Lead => false,
                 R::Min | R::Max | R::FirstValue | R::LastValue => self.retracts,
                 R::Collect | R::Percentile | R::ListAgg | R::ArrayAgg => true,
-                R::JsonArrayAgg | R::JsonObjectAgg => true,
+                R::JsonArrayAgg | R::JsonObjectAgg | R::User => true,
             }
     }
 
@@ -504,8 +504,10 @@ impl Call {
             scale,
             ..
         } = &self.aggregate;
-        let skips_nulls =
-            !matches!(reducer, Reducer::ArrayAgg | Reducer::SingleValue) && !reducer.needs_over();
+        let skips_nulls = !matches!(
+            reducer,
+            Reducer::ArrayAgg | Reducer::User | Reducer::SingleValue
+        ) && !reducer.needs_over();
         if skips_nulls && arguments.iter().any(|column| row[*column].is_null()) {
             return Ok(());
         }
@@ -642,6 +644,7 @@ impl Call {
                 | Reducer::LastValue
                 | Reducer::ListAgg
                 | Reducer::ArrayAgg
+                | Reducer::User
                 | Reducer::JsonArrayAgg,
                 _,
             ) => {

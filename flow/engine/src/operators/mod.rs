@@ -118,7 +118,9 @@ pub(crate) fn meets_due_timers(
         Keyed::Pattern(pattern) => has_passed(pattern.time, 0),
         // Any row keeps the state of its key from expiring.
         Keyed::Over(_, Frame::Range(Some(_)), _) => true,
-        Keyed::Over(time, ..) | Keyed::Sort(Some(time), _) => has_passed(*time, 0),
+        Keyed::Over(time, ..) | Keyed::Sort(Some(time), _) | Keyed::During(time) => {
+            has_passed(*time, 0)
+        }
         Keyed::IntervalJoin(_, times, Some(_)) | Keyed::TemporalJoin(_, times) => {
             has_passed(times[side], 0)
         }
@@ -241,7 +243,7 @@ pub(crate) fn create(plan: &Plan, index: usize, ties: Ties) -> Box<dyn Logic> {
         Keyed::OldRows(plan) => Box::new(old_rows::ManyRows {
             unknown: plan.unknown,
         }),
-        Keyed::Sort(..) if logic.is_during() => Box::new(during::During { retracts }),
+        Keyed::During(_) => Box::new(during::During { retracts }),
         Keyed::Sort(time, order) => Box::new(sort::Sort {
             time,
             order,

@@ -8,8 +8,8 @@
 use flow_expr::{Expr, ExprKind};
 use flow_model::{Changelog, DataType, Value, Zone};
 use flow_plan::{
-    Clock, Frame, JoinKind, Keyed, Operator, Plan, Reducer, Service, Skip, Summary, WindowShape,
-    digest,
+    Clock, Frame, JoinKind, Keyed, Operator, Plan, Reducer, Service, Skip, Summary, Time,
+    WindowShape, digest,
 };
 
 use crate::job::ByKey;
@@ -72,6 +72,32 @@ fn plans_have_the_recorded_digests() {
     assert!(changed.is_empty(), "these digests differ:\n{changed}");
 }
 
+#[test]
+fn the_call_of_a_user_function_has_the_digests_of_an_array_with_the_highest_scale() {
+    for query in [
+        "SELECT k, ARRAY_AGG(v) FROM a GROUP BY k",
+        "SELECT k, ARRAY_AGG(v) OVER (PARTITION BY k ORDER BY ts) FROM a",
+    ] {
+        let [stored, planned] = [(Reducer::ArrayAgg, u8::MAX), (Reducer::User, 0)].map(|form| {
+            let (mut plan, mut text) = (plan(query), String::new());
+            for node in &mut plan.nodes {
+                if let Operator::Keyed {
+                    logic: Keyed::Aggregate(calls, _) | Keyed::Over(.., calls),
+                    ..
+                } = &mut node.operator
+                {
+                    (calls[0].reducer, calls[0].scale) = form;
+                    text = format!("{:?}", calls[0]);
+                }
+            }
+            assert!(text.starts_with("Aggregate { reducer: ArrayAgg, arguments: ["));
+            assert!(text.contains("], distinct: false, filter: None, scale: 255, data_type: "));
+            digests(&plan)
+        });
+        assert_eq!(stored, planned);
+    }
+}
+
 /// Asserts that each variant is among the values. It does not compile unless it lists all variants.
 macro_rules! assert_covers {
     ($values:expr, $enum:ident: $($variant:ident)+) => {
@@ -112,8 +138,13 @@ fn the_cases_have_every_operator_and_type() {
     assert_covers!(&operators, Operator: Source Start Filter Project Union Unnest Windows Lookup Keyed Sink Service);
 
     let keyed = select!(operators, Operator::Keyed { logic, .. } => logic);
-    assert_covers!(&keyed, Keyed: Aggregate EarlyAggregate MergedWindows Sessions Rank Over SortedOver
-        Join IntervalJoin TemporalJoin Normalize Materialize OldRows Sort Pattern);
+    // Only the worker plans this operator. Its test of the views of 0.6.0 has the digests.
+    let during = Keyed::During(Time {
+        column: 0,
+        clock: Clock::Processing,
+    });
+    assert_covers!(keyed.iter().copied().chain([&during]), Keyed: Aggregate EarlyAggregate MergedWindows Sessions Rank Over SortedOver
+        Join IntervalJoin TemporalJoin Normalize Materialize OldRows Sort During Pattern);
     assert_covers!(select!(keyed, Keyed::Join(it) => it.kind), JoinKind: Inner Left Right Full Semi Anti);
     assert_covers!(select!(keyed, Keyed::MergedWindows(it) => it.shape), WindowShape: Panes Growing Sliding Sessions);
     assert_covers!(select!(keyed, Keyed::Over(time, ..) => time.clock), Clock: Event EventInstant Processing);
@@ -124,9 +155,10 @@ fn the_cases_have_every_operator_and_type() {
             .into_iter()
             .flatten(),
     );
-    assert_covers!(calls.iter().map(|it| it.reducer), Reducer: Count Sum Avg Min Max VarPop VarSamp
+    // The call of a user's function has a test of its own.
+    assert_covers!(calls.iter().map(|it| it.reducer).chain([Reducer::User]), Reducer: Count Sum Avg Min Max VarPop VarSamp
         StddevPop StddevSamp FirstValue LastValue ListAgg ArrayAgg Collect JsonArrayAgg JsonObjectAgg
-        SingleValue Lag Lead Rank DenseRank Percentile);
+        SingleValue Lag Lead Rank DenseRank Percentile User);
 
     let patterns = select!(keyed, Keyed::Pattern(it) => it);
     assert_covers!(patterns.iter().map(|it| &it.skip), Skip: PastLastRow ToNextRow ToFirst ToLast);

@@ -69,8 +69,6 @@ pub(crate) struct Change {
     pub(super) inputs: BTreeMap<usize, Input>,
     pub(crate) repairs: BTreeMap<usize, Repair>,
     pub(crate) plan: ChangePlan,
-    /// Whether the script may be unchanged, so that the job can also start without this change.
-    pub(crate) is_verification: bool,
 }
 
 impl Change {
@@ -105,7 +103,6 @@ impl Change {
             inputs: BTreeMap::new(),
             repairs: BTreeMap::new(),
             plan: ChangePlan::default(),
-            is_verification: false,
         };
         if !job.is_sql() {
             change.match_by_names(name);

@@ -83,6 +83,7 @@ impl Change {
                 logic,
                 Keyed::Over(_, Frame::Rows(Some(_)) | Frame::Range(Some(_)), _)
                     | Keyed::Sort(Some(_), _)
+                    | Keyed::During(_)
                     | Keyed::Pattern(_)
             ),
             _ => false,

@@ -19,7 +19,6 @@ mod reset_record;
 pub mod savepoint;
 mod sink_check;
 mod steps;
-mod verification;
 pub(crate) mod writers;
 
 pub use crate::job::change::{ChangeFlags, OtherRows, UpgradeStatus};

@@ -201,16 +201,4 @@ impl SinkCheck<'_> {
             )
         })
     }
-
-    /// Whether the job has written all records of a topic, and has not been reset since.
-    pub(super) async fn has_only_own_records(&self, sink: &Sink) -> Result<bool> {
-        let Some(history) = history(sink, self.context).await? else {
-            return Ok(true);
-        };
-        let writers = authors::of_topics(&history, &PartitionOffsets::new(), self.control).await?;
-        let own = authors::of_changelog(self.home, &self.context.job, self.control).await?;
-        Ok(writers
-            .iter()
-            .all(|(id, epoch)| own.iter().any(|it| it.0 == *id && it.1 <= *epoch)))
-    }
 }

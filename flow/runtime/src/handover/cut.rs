@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flow_connect::tables::{sink_ids, source_checkpoints, source_ids};
+use flow_connect::tables::{sink_ids, source_checkpoints};
 use flow_connector_api::table::{Context, PartitionOffsets};
 use flow_kafka::client::Position;
 use flow_kafka::table::history::{Extent, History, flink_group, has_fixed_start};
@@ -81,7 +81,7 @@ impl Survey {
 
         // The offsets come first, so that the later check of them also covers the sinks.
         let mut histories = Vec::new();
-        for (source, id) in plan.sources.iter().zip(source_ids(plan)) {
+        for (source, id) in plan.sources.iter().zip(plan.source_ids()) {
             let history = context
                 .runtime
                 .block_on(History::open(source, &context.defaults))?;
@@ -181,7 +181,7 @@ impl Survey {
         source: usize,
         history: &History,
     ) -> Result<()> {
-        let ends = &self.cut.offsets[&source_ids(plan)[source]];
+        let ends = &self.cut.offsets[&plan.source_ids()[source]];
         let origin = |extent: &Extent| extent.start.offset.min(ends[&extent.name]);
         let mut starts = ends.clone();
         for (sink, id) in sink_ids(plan).iter().enumerate() {
@@ -265,7 +265,7 @@ impl Cut {
 
     /// Flink's readers do not join their group, so only its commits show that it still runs.
     pub(crate) fn check_unmoved(&self, plan: &Plan, context: &Context) -> Result<()> {
-        for (source, id) in plan.sources.iter().zip(source_ids(plan)) {
+        for (source, id) in plan.sources.iter().zip(plan.source_ids()) {
             let history = context
                 .runtime
                 .block_on(History::open(source, &context.defaults))?;

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use flow_connect::tables::{sink_ids, source_ids};
+use flow_connect::tables::sink_ids;
 use flow_connector_api::table::{Context, PartitionOffsets};
 use flow_model::Row;
 use flow_plan::Plan;
@@ -58,7 +58,7 @@ impl Replay {
                 )
             })
         };
-        source_ids(&self.plan).into_iter().map(of_source).collect()
+        self.plan.source_ids().into_iter().map(of_source).collect()
     }
 
     /// Removes the rows that Flink has written.

@@ -57,8 +57,6 @@ pub struct Job {
     pub starts_over: bool,
     /// The version that runs until this one is ready.
     pub previous: Option<Arc<Job>>,
-    /// Whether its script may differ from the one that an earlier release ran.
-    pub may_be_edited: bool,
     /// Identifies the text and the time zone of its script.
     pub(crate) text_digest: u64,
     /// How many jobs Flink makes of the script.

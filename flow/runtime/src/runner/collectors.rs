@@ -42,24 +42,6 @@ impl Sink for TableCollector {
     }
 }
 
-/// Keeps a row for each key that is written or deleted.
-pub(super) struct KeyCollector(pub(super) TableCollector);
-
-impl Sink for KeyCollector {
-    fn write(&mut self, mut rows: Vec<Row>) -> Result<()> {
-        rows.iter_mut().for_each(|row| row.kind = Kind::Insert);
-        self.0.write(rows)
-    }
-
-    fn flush(&mut self, epoch: &mut Epoch) -> Result<()> {
-        self.0.flush(epoch)
-    }
-
-    fn buffered_bytes(&self) -> usize {
-        self.0.buffered_bytes()
-    }
-}
-
 /// Keeps all rows of a new append-only sink, in their order.
 pub(super) struct Spool {
     prefix: Vec<u8>,

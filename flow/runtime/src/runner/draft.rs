@@ -93,7 +93,6 @@ impl<'a> Draft<'a> {
             Vec::from_iter(matching.sinks.iter().map(|it| it.treatment)),
             Vec::from_iter(change.starts()),
             (change.flags.rewind, change.flags.set_watermark),
-            change.is_verification,
             env!("CARGO_PKG_VERSION"),
         ));
         let [own, of_sinks] = DIRECTORIES.map(|name| directory.join(name));

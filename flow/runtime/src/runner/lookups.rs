@@ -27,7 +27,7 @@ impl Pauses {
         table: Box<dyn LookupTable>,
         lookup: &Lookup,
     ) -> Box<dyn LookupTable> {
-        match lookup.retry() {
+        match lookup.retry {
             Some(retry) => Box::new(Retrying {
                 table,
                 retry,

@@ -2,7 +2,6 @@
 
 mod allocators;
 mod announcer;
-mod audit;
 mod boundaries;
 mod cache_limit;
 mod cache_shares;
@@ -578,13 +577,6 @@ impl Runner {
             }
         }
         change.survey(&self.job, &home.client, context, &self.control)?;
-        if change.plan.refusal.is_none()
-            && let Some(verified) = self.verify(&mut change, home, context, memory)?
-        {
-            change = Change::new(&self.job, &home.client, context)?;
-            change.survey(&self.job, &home.client, context, &self.control)?;
-            change.mark_verified(&verified);
-        }
         change.describe();
         if !self.is_predecessor || change.plan.refusal.is_some() {
             change.plan.check()?;
@@ -623,45 +615,6 @@ impl Runner {
             old_store: &self.store,
             follower: None,
             staging: None,
-        }
-    }
-
-    /// Compares the results of an earlier release with the script, and repairs them. If it has
-    /// tried that, it returns the destinations that are now right. If `start` needs a replay
-    /// anyway, that is extended to those destinations.
-    fn verify(
-        &mut self,
-        start: &mut Change,
-        home: &Cluster,
-        context: &Context,
-        memory: MemoryBudget,
-    ) -> Result<Option<Vec<usize>>> {
-        let mut attempt = || {
-            let Some(change) =
-                start.verification(&self.job, &home.client, context, &self.control)?
-            else {
-                return Ok(None);
-            };
-            if !change.is_verification {
-                *start = change;
-                return Ok(None);
-            }
-            let verified = Vec::from_iter(change.repairs.keys().copied());
-            let tables = context.runtime.block_on(self.open_tables(home, true))?;
-            tracing::info!(
-                "job '{}' compares the results of an earlier release with its script; --no-replay skips this",
-                self.job.name
-            );
-            self.upgrade(change, home, context, memory)
-                .run(&tables)
-                .map(|()| Some(verified))
-        };
-        match attempt() {
-            Err(Error::Failed(cause) | Error::Row(_, cause)) => {
-                tracing::warn!("the results of an earlier release stay as they are: {cause}");
-                Ok(Some(Vec::new()))
-            }
-            result => result,
         }
     }
 

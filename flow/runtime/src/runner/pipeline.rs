@@ -148,8 +148,9 @@ impl<'a> Pipeline<'a> {
             active_at: tables.all(is_kafka).then(clock::now),
             outdated: None,
             has_retired_rows: false,
-            lacks_total: (job.plan.has_late_total() && !Hazards::of(job).computes_otherwise())
-                .then(|| engine.may_lack_total()),
+            lacks_total: (job.plan.findings.has_late_total
+                && !Hazards::of(job).computes_otherwise())
+            .then(|| engine.may_lack_total()),
             has_numbers_as_text: guesses::watch(job, &mut engine),
             engine,
             _functions: functions,

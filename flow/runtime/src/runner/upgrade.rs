@@ -12,7 +12,6 @@ use flow_connector_api::table::Context;
 use flow_model::Value;
 use flow_state::{Error, LocalStore, Result, clock};
 
-use super::audit::Audit;
 use super::claimant::Claimant;
 use super::draft::{Draft, Setting};
 use super::predecessor::{Predecessor, SharedStore};
@@ -66,7 +65,6 @@ pub(super) struct Upgrade<'a> {
 
 impl Upgrade<'_> {
     /// Commits the new version with its `tables`. The job then starts as if it were unchanged.
-    /// A verification that finds no edit commits nothing.
     pub(super) fn run(mut self, tables: &PublishedTables) -> Result<()> {
         let Setting {
             job,
@@ -91,19 +89,7 @@ impl Upgrade<'_> {
             self.with_old_state(|old| draft.check_input(&self.change, old))?;
             let (_, first_offset) = self.with_old_state(journal::progress)?;
             self.catch_up(&mut draft)?;
-            let (change, replay_time) = (&self.change, started.elapsed());
-            if change.is_verification
-                && !self.with_old_state(|old| {
-                    Audit {
-                        draft: &mut draft,
-                        change,
-                        old,
-                    }
-                    .finds_edit()
-                })?
-            {
-                return draft.store.discard();
-            }
+            let replay_time = started.elapsed();
             self.check_deletions(&mut draft)?;
             early =
                 unless_failed(self.read_tables(&mut draft, replay_time, first_offset))?.flatten();

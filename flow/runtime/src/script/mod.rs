@@ -243,7 +243,6 @@ impl Script {
             change: ChangeFlags::default(),
             starts_over: false,
             previous: None,
-            may_be_edited: false,
             text_digest: flow_plan::digest(&(&self.text, &self.zone)),
         })
     }

@@ -161,7 +161,7 @@ pub(crate) struct SinkRecord {
     pub(crate) owned_until: PartitionOffsets,
     /// The producers that the job had before its last reset.
     pub(crate) producers: BTreeSet<Author>,
-    /// Whether an earlier release has written rows that no replay has compared with the script.
+    /// Whether it has rows of a script that the job has not recorded.
     pub(crate) is_unverified: bool,
     /// Whether the job has results in it that it cannot tell from the rows of other writers.
     pub(crate) has_unrecorded_rows: bool,

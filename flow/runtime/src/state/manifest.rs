@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flow_connect::tables::{EMIT_STRATEGY, leftover, location, source_ids};
+use flow_connect::tables::{EMIT_STRATEGY, leftover, location};
 use flow_plan::Plan;
 use flow_state::Result;
 use serde::{Deserialize, Serialize};
@@ -24,12 +24,9 @@ use super::version::Version;
 ///
 /// In format 4, the prefixes of states and the ids of sources need not follow from their names.
 ///
-/// Format 5 is that of jobs with [exact statements](Plan::is_exact), which release 0.5.0 would plan
-/// differently. It adds exact sums and the states of views. No stored job moves to it by itself.
+/// Format 5 adds [exact statements](Plan::is_exact), exact sums and the states of views. Every job
+/// gets it at its next start, after which the workers of releases before 0.6.0 refuse the job.
 const FORMAT: u32 = 5;
-const FORMAT_OF_FREE_KEYS: u32 = 4;
-/// A job keeps this format until a change needs the next, so that release 0.4.0 can still run it.
-const FORMAT_OF_NAMED_KEYS: u32 = 3;
 
 /// The sources, sinks and states of a job.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -90,7 +87,8 @@ impl Manifest {
         let plan = Arc::clone(&version.plan);
         let states = plan.states().into_iter();
         let mut manifest = Self {
-            sources: source_ids(&plan)
+            sources: plan
+                .source_ids()
                 .into_iter()
                 .zip(plan.sources.iter().map(|it| location(&it.table)))
                 .collect(),
@@ -114,16 +112,13 @@ impl Manifest {
             manifest.sources.insert("input".to_owned(), from);
             manifest.sinks.insert(to);
         }
-        if (0..plan.sinks.len()).any(|sink| plan.is_exact(sink)) {
-            manifest.format = FORMAT;
-        }
         manifest
     }
 
     /// Describes a job that has stored nothing.
     pub(crate) fn empty() -> Self {
         Self {
-            format: FORMAT_OF_NAMED_KEYS,
+            format: FORMAT,
             sources: BTreeMap::new(),
             sinks: BTreeSet::new(),
             states: BTreeSet::new(),
@@ -324,7 +319,7 @@ impl Manifest {
     /// Takes the states and the sources of `lineage`.
     pub(crate) fn set_lineage(&mut self, lineage: Lineage) {
         let states = lineage.states.iter().cloned();
-        let states = states
+        self.states = states
             .map(|it| State {
                 name: it.name,
                 schema: it.schema,
@@ -332,19 +327,13 @@ impl Manifest {
             })
             .collect();
         let sources = lineage.sources.iter().filter(|(_, it)| it.index.is_some());
-        let sources = sources
+        self.sources = sources
             .map(|(id, it)| (id.clone(), it.location.clone()))
             .collect();
-        let is_stale = lineage
-            .sinks
-            .values()
-            .any(|it| it.is_stale && !it.is_retired)
-            || lineage.sources.values().any(|it| it.is_stale);
-        // Format 1 must stay recognizable, and no release continues it without its own states.
-        if (self.states != states || self.sources != sources || is_stale) && self.format > 1 {
-            self.format = self.format.max(FORMAT_OF_FREE_KEYS);
+        // Format 1 must stay recognizable until its states have been migrated.
+        if self.format > 1 {
+            self.format = self.format.max(FORMAT);
         }
-        (self.states, self.sources) = (states, sources);
         self.mid_stream = lineage
             .states
             .iter()

@@ -592,7 +592,10 @@ impl Matching {
                     && !stored.is_reset
                     && (old.has_earlier_rows || (sink.stored.is_some() && !sink.is_current)),
                 has_unrecorded_rows: old.has_unrecorded_rows || old.is_unverified,
-                is_unverified: old.is_unverified && sink.treatment != Treatment::Repaired,
+                // The first script that gives the sink a fingerprint counts as unchanged.
+                is_unverified: old.is_unverified
+                    && old.contents.is_some()
+                    && sink.treatment != Treatment::Repaired,
                 is_stale: false,
                 volatile_columns,
                 pairing,

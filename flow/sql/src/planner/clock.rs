@@ -171,7 +171,11 @@ impl Planner<'_> {
             copies,
             condition.iter().map(|it| clock::at(it, width)).collect(),
         );
-        let mut node = self.keyed(&[kept], vec![vec![width, width + 1]], Keyed::during(width));
+        let start = flow_plan::Time {
+            column: width,
+            clock: flow_plan::Clock::Processing,
+        };
+        let mut node = self.keyed(&[kept], vec![vec![width, width + 1]], Keyed::During(start));
         node.updates = true;
         node.unique_keys.clone_from(&self.node(input).unique_keys);
         self.add(node)

@@ -213,7 +213,12 @@ impl Planner<'_> {
                 ),
                 None => (super::unknown::call(name, args)?, DataType::Null),
             };
-        Ok(Aggregate::of_user(self.place(input, items, packed), result))
+        let column = self.place(input, items, packed);
+        Ok(Aggregate::new(
+            flow_plan::Reducer::User,
+            vec![column],
+            result,
+        ))
     }
 
     /// `args` are over `rows`. A table function gives an array.

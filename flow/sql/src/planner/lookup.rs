@@ -102,17 +102,15 @@ impl Planner<'_> {
             });
         }
         let compared: Vec<_> = keys.iter().map(|(_, column)| *column).collect();
-        let mut lookup = Lookup {
+        let lookup = Lookup {
             table,
             keys,
             // With the other keys, as the database may compare them in another way.
             condition: all_of(conditions),
             is_outer: kind == JoinKind::Left,
             is_grouped: false,
+            retry,
         };
-        if let Some(retry) = retry {
-            lookup.set_retry(retry);
-        }
         let mut node = self.after(left, Operator::Lookup(Box::new(lookup)));
         node.columns
             .extend(self.node(right).columns.iter().map(|column| Attribute {

@@ -285,24 +285,26 @@ impl<'a> Planner<'a> {
         plan.find_views(&self.cluster.exact_sinks, &|it| {
             it.options.get(crate::OWNS_TOPIC).is_some()
         });
-        if self.cluster.departures.are_found {
-            plan.set_departs_from_query();
-        }
-        if self.cluster.departures.has_late_total {
-            plan.set_has_late_total();
-        }
+        plan.findings.departs_from_query = self.cluster.departures.are_found;
+        plan.findings.has_late_total = self.cluster.departures.has_late_total;
         plan.set_earlier_sinks(&self.cluster.departures.sinks);
         for (path, entry) in &self.catalog {
             if let catalog::Entry::Table(table) = entry {
-                for (column, source) in &table.source_types {
-                    plan.set_source_type(&path.to_string(), column, source.to_string());
-                }
+                let types = table.source_types.iter();
+                let texts = types.map(|(column, source)| (column.clone(), source.to_string()));
+                plan.findings
+                    .written_types
+                    .insert(path.to_string(), texts.collect());
             }
         }
         for (table, column, text) in self.read_types {
-            plan.set_read_type(&table, &column, text);
+            plan.findings
+                .read_types
+                .entry(table)
+                .or_default()
+                .insert(column, text);
         }
-        plan.optimize_for(&|sink| self.connectors.stores_rows(sink));
+        plan.optimize(&|sink| self.connectors.stores_rows(sink));
         if let Some(sink) = plan.sink_with_volatile_join() {
             let table = &plan.sinks[sink].table;
             return fail(

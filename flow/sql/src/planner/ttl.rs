@@ -22,6 +22,7 @@ fn expires(logic: &Keyed, keys: &[usize]) -> bool {
         | Keyed::MergedWindows(_)
         | Keyed::IntervalJoin(..)
         | Keyed::TemporalJoin(..)
+        | Keyed::During(_)
         | Keyed::Sort(..) => false,
     }
 }

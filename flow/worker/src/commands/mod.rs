@@ -84,7 +84,6 @@ fn execute(
                 let purpose = Purpose::RUN.resetting(reset);
                 let watch = watch.then(|| watch::Watch::new(&script, &connection, purpose));
                 let (_, mut job) = script.compile(&connection, purpose)?;
-                job.may_be_edited = true;
                 // A restart after an outage must not rewind the job again.
                 job.change = if change.acts_without_edit() {
                     change.identified()

@@ -3,16 +3,14 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
-use ureq::Agent;
 
-use crate::harness::{Process, TIME_LIMIT, Workspace, free_port, wait_until};
+use crate::harness::{Process, Workspace, free_port, wait_until};
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../flink");
 
 pub(crate) struct Flink {
     _process: Process,
     directory: Workspace,
-    agent: Agent,
     jobs_url: String,
     gateway_port: u16,
 }
@@ -65,7 +63,6 @@ impl Flink {
         Self {
             _process: process,
             directory,
-            agent: flow_dataflow::http_agent(TIME_LIMIT),
             jobs_url: format!("http://127.0.0.1:{rest_port}/jobs"),
             gateway_port,
         }
@@ -85,11 +82,8 @@ impl Flink {
     pub(crate) fn stop_with_savepoint(&self, job: &str) {
         let request =
             json!({ "targetDirectory": self.directory.path("savepoints"), "drain": false });
-        let response = self
-            .agent
-            .post(format!("{}/{job}/stop", self.jobs_url))
-            .send_json(request);
-        assert!(response.unwrap().status().is_success());
+        let url = format!("{}/{job}/stop", self.jobs_url);
+        crate::http::succeeds("POST", &url, &[crate::http::JSON], &request.to_string());
     }
 
     /// The directory of the only one.
@@ -123,7 +117,8 @@ impl Flink {
     }
 
     fn get(&self, path: &str) -> Value {
-        let response = self.agent.get(format!("{}/{path}", self.jobs_url)).call();
-        response.unwrap().body_mut().read_json().unwrap()
+        crate::http::get(&format!("{}/{path}", self.jobs_url))
+            .parse()
+            .unwrap()
     }
 }

@@ -15,6 +15,8 @@ mod flink;
 #[path = "../process/harness.rs"]
 #[expect(dead_code, reason = "shared with the other process tests")]
 mod harness;
+#[path = "../process/http.rs"]
+mod http;
 #[path = "../process/sales.rs"]
 mod sales;
 

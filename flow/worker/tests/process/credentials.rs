@@ -308,16 +308,14 @@ fn a_process_that_only_checks_scripts_guards_its_files_and_secrets() {
     let mut serve = workspace.command(&format!("serve -b {address} --command-config client"));
     let _serve = Process::spawn(serve.env("THALWEG_SECRET_PW", PASSWORD));
     let check = |script: String| {
-        let config = ureq::Agent::config_builder().proxy(None);
-        let agent = config.http_status_as_error(false).build().new_agent();
         let body = serde_json::json!({"sql": script, "dry_run": true, "replace": true}).to_string();
         let mut text = String::new();
         wait_until("the process responds", || {
-            let request = agent.put(format!("http://{http}/api/v1/jobs/job"));
-            let request = request.header("content-type", "application/json");
-            let mut response = request.send(&body).unwrap();
-            text = response.body_mut().read_to_string().unwrap();
-            response.status() != 503
+            let status;
+            let url = format!("http://{http}/api/v1/jobs/job");
+            (status, text) =
+                crate::http::request("PUT", &url, &[crate::http::JSON], &body).unwrap();
+            status != 503
         });
         text
     };

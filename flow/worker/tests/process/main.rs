@@ -38,6 +38,7 @@ mod flink_functions;
 mod guide;
 mod handover;
 mod harness;
+mod http;
 #[cfg(feature = "iceberg")]
 mod iceberg;
 mod kafka;

@@ -141,12 +141,7 @@ fn a_standby_is_shown_and_is_removed_with_its_job() {
     fleet.await_standby("b");
 
     assert!(fleet.flow("describe job").succeeds().contains("standby  0"));
-    let agent: ureq::Agent = ureq::Agent::config_builder().proxy(None).build().into();
-    let mut response = agent
-        .get(format!("http://{metrics}/metrics"))
-        .call()
-        .unwrap();
-    let text = response.body_mut().read_to_string().unwrap();
+    let text = crate::http::get(&format!("http://{metrics}/metrics"));
     assert!(text.contains("thalweg_flow_standby_lag{job_name=\"job\"} 0"));
 
     let store = fleet.workspace.path("b/job/0.db");

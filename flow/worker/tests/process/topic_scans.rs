@@ -424,12 +424,7 @@ fn a_query_fetches_about_as_many_records_as_it_needs() {
     }
     // All records have about the same size.
     let fetched = || {
-        let agent: ureq::Agent = ureq::Agent::config_builder().proxy(None).build().into();
-        let mut response = agent
-            .get(format!("http://{metrics}/metrics"))
-            .call()
-            .unwrap();
-        let page = response.body_mut().read_to_string().unwrap();
+        let page = crate::http::get(&format!("http://{metrics}/metrics"));
         let name = r#"kafka_server_brokertopicmetrics_bytesout_total{topic="t"} "#;
         let sent = page.lines().find_map(|line| line.strip_prefix(name));
         sent.unwrap().parse::<i64>().unwrap() * 2 * RECORDS / bytes

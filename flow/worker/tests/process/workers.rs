@@ -25,15 +25,8 @@ fn a_job_is_deployed_paused_resumed_reset_and_deleted() {
     let worker = flow(&format!("worker --metrics {metrics}"));
     totals.feed(&broker, 200);
     totals.verify(&broker);
-    let agent: ureq::Agent = ureq::Agent::config_builder().proxy(None).build().into();
     wait_until("the metrics show the input", || {
-        let text = agent
-            .get(format!("http://{metrics}/metrics"))
-            .call()
-            .unwrap()
-            .body_mut()
-            .read_to_string()
-            .unwrap();
+        let text = crate::http::get(&format!("http://{metrics}/metrics"));
         text.contains("thalweg_flow_job_rows_in_total{job_name=\"job\"} 200")
             && text.contains("thalweg_flow_operator_back_pressure_ratio{")
             && text.lines().any(|line| {

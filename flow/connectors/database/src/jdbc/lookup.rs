@@ -82,7 +82,7 @@ impl JdbcLookup {
     fn remember(&mut self, key: &Key, rows: &Matches, now: Instant) {
         // A retry must ask the database again.
         let keeps =
-            |keeps_missing| !rows.is_empty() || (keeps_missing && self.lookup.retry().is_none());
+            |keeps_missing| !rows.is_empty() || (keeps_missing && self.lookup.retry.is_none());
         let Some(cache) = self.jdbc.cache.filter(|cache| keeps(cache.keeps_missing)) else {
             return;
         };

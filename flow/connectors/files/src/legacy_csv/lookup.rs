@@ -14,8 +14,6 @@ pub(crate) struct FileLookup(HashMap<Vec<u8>, Matches>);
 
 impl FileLookup {
     pub(crate) fn open(lookup: &Lookup) -> Result<Self> {
-        // The options of a hint are among those of the table, which refuses all unread ones.
-        lookup.retry();
         let file = LegacyCsv::parse(&lookup.table)?;
         let mut rows = HashMap::<_, Vec<_>>::new();
         for row in file.rows(&file.read()?)? {

@@ -69,10 +69,15 @@ impl Simulation {
         );
         let mut engine = Engine::new(Arc::clone(&plan), store.clone(), 1, 0)?;
         (0..plan.sources.len()).for_each(|it| engine.set_partition(it, "", Activity::Active));
-        let follows_clock = plan
-            .nodes
-            .iter()
-            .any(|it| matches!(&it.operator, Operator::Keyed { logic, .. } if logic.is_during()));
+        let follows_clock = plan.nodes.iter().any(|it| {
+            matches!(
+                &it.operator,
+                Operator::Keyed {
+                    logic: flow_plan::Keyed::During(_),
+                    ..
+                }
+            )
+        });
         Ok(Self {
             engine_ms: now_ms + i64::from(follows_clock),
             _processes: job.operators.start(&mut engine, &plan, store.clone())?,

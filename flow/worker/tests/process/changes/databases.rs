@@ -340,19 +340,11 @@ fn a_job_of_an_earlier_release_asks_before_it_deletes_from_a_database() {
     let (stage, server) = (Stage::new(), Postgres::start(TOTALS));
     stage.run("", &totals(&stage, &server, SUM));
     stage.forget_lineage();
-    // As after a crash, the table is ahead of the job's offsets.
     stage.sell("c:1");
-    server.sql("INSERT INTO totals VALUES ('c', 1)");
-    assert!(
-        !stage
-            .run("", &totals(&stage, &server, SUM))
-            .contains("if you have edited")
-    );
-    stage.forget_lineage();
     stage.forget_keys();
     stage.sell("b:1");
     let edited = totals(&stage, &server, LARGE_SUMS);
-    assert!(stage.run("", &edited).contains("for example at [b], [c]"));
+    assert!(stage.run("", &edited).contains("if you have edited"));
     stage
         .start("savepoint create job s --file", &edited)
         .succeeds();
@@ -457,21 +449,18 @@ fn select(stage: &Stage, declaration: &str) -> String {
 
 #[cfg(feature = "iceberg")]
 #[test]
-fn the_iceberg_table_of_an_earlier_release_is_compared_with_the_rows_of_its_outbox() {
+fn the_iceberg_table_of_an_earlier_release_is_rebuilt_as_advised() {
     let (stage, table) = (Stage::new(), iceberg("totals"));
     let script = |query| format!("{} {table} INSERT INTO totals {query};", stage.sales());
     let killed = stage.start("run", &script(SUM).replace(BOUNDED, ""));
     stage.has_read(3);
     drop(killed);
     stage.forget_lineage();
-    assert!(!stage.run("", &script(SUM)).contains("if you have edited"));
-
-    stage.forget_lineage();
     stage.forget_keys();
     assert!(
         stage
             .run("", &script(LARGE_SUMS))
-            .contains("for example at [b]")
+            .contains("if you have edited")
     );
     stage.run("--rebuild --other-rows delete", &script(LARGE_SUMS));
     assert_eq!(select(&stage, &table), "a:30");

@@ -91,7 +91,7 @@ impl Stage {
             .broker
             .read("_flow-job-changelog", |it| (text(it.key), text(it.value)));
         let mut manifest: Value = BTreeMap::from_iter(records)["manifest"].parse().unwrap();
-        assert_eq!(manifest["format"], 3);
+        manifest["format"] = 3.into();
         manifest.as_object_mut().unwrap().remove("lineage").unwrap();
         let json = manifest.to_string();
         self.broker.send(batches(

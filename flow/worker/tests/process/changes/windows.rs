@@ -59,7 +59,7 @@ fn rebuilt_windows_are_written_once_and_whole_whatever_the_new_delay() {
 }
 
 #[test]
-fn an_edit_of_windows_is_found_at_the_first_start_after_an_earlier_release() {
+fn an_edit_of_windows_at_the_first_start_after_an_earlier_release_is_rebuilt_as_advised() {
     let stage = Stage::new();
     let script = |rest| sales(&stage) + &stage.upserts("minutes", &format!("{COUNTS} {rest}"));
     stage.sell("c:70");
@@ -67,7 +67,7 @@ fn an_edit_of_windows_is_found_at_the_first_start_after_an_earlier_release() {
     stage.forget_lineage();
     stage.sell("c:71 d:130");
     let edited = script("HAVING COUNT(*) > 1");
-    assert!(run(&stage, "", &edited, 6).contains("for example at [b]"));
+    assert!(run(&stage, "", &edited, 6).contains("if you have edited"));
     run(&stage, "--rebuild", &edited, 6);
     assert_eq!(stage.rows("minutes"), "a:2 c:2");
 }

@@ -122,12 +122,7 @@ fn the_templates_run_on_a_worker_with_its_secrets() {
     wait_until("the lines are copied", || copied() == "hello\nagain\n");
     logs(&mut worker, "copy/connector: True *** False");
     wait_until("the metrics count the skipped record", || {
-        let agent = ureq::Agent::from(ureq::Agent::config_builder().proxy(None).build());
-        let mut response = agent
-            .get(format!("http://127.0.0.1:{port}/metrics"))
-            .call()
-            .unwrap();
-        let text = response.body_mut().read_to_string().unwrap();
+        let text = crate::http::get(&format!("http://127.0.0.1:{port}/metrics"));
         text.contains("thalweg_flow_source_skipped_total{job_name=\"copy\",table=\"lines\"} 1")
     });
     wait_until("both are listed", || {

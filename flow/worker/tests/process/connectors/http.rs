@@ -112,14 +112,8 @@ fn endpoints_are_polled_streamed_and_followed_as_websockets() {
 }
 
 fn post(url: &str, body: &str) -> Option<u16> {
-    let config = ureq::Agent::config_builder()
-        .proxy(None)
-        .http_status_as_error(false);
-    let request = ureq::Agent::from(config.build()).post(url);
-    let response = request
-        .header("Authorization", format!("Basic {PASSWORD}"))
-        .send(body);
-    response.ok().map(|response| response.status().as_u16())
+    let token = format!("Basic {PASSWORD}");
+    crate::http::request("POST", url, &[("Authorization", &token)], body).map(|it| it.0)
 }
 
 #[test]

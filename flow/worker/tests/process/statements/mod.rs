@@ -77,21 +77,17 @@ impl Cluster {
 
     /// Returns the body of the response to a request of the user `alice`, or of an anonymous one.
     fn request(&self, is_alice: bool, method: &str, route: &str, body: &Value) -> String {
-        let config = ureq::Agent::config_builder()
-            .proxy(None)
-            .http_status_as_error(false);
-        let (agent, mut text) = (config.build().new_agent(), String::new());
+        let (url, mut text) = (
+            format!("http://{}/api/v1/{route}", self.http),
+            String::new(),
+        );
+        let mut headers = vec![crate::http::JSON];
+        headers.extend(is_alice.then_some(("authorization", "Basic YWxpY2U6c2VjcmV0")));
         wait_until("a worker responds", || {
-            let mut request = ureq::http::Request::builder()
-                .method(method)
-                .uri(format!("http://{}/api/v1/{route}", self.http))
-                .header("content-type", "application/json");
-            if is_alice {
-                request = request.header("authorization", "Basic YWxpY2U6c2VjcmV0");
-            }
-            let mut response = agent.run(request.body(body.to_string()).unwrap()).unwrap();
-            text = response.body_mut().read_to_string().unwrap();
-            response.status() != 503
+            let status;
+            (status, text) =
+                crate::http::request(method, &url, &headers, &body.to_string()).unwrap();
+            status != 503
         });
         text
     }

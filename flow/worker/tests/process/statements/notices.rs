@@ -70,16 +70,9 @@ fn a_deployed_table_never_passes_for_empty() {
     cluster.flow("deploy job.sql --reset").succeeds();
     assert!(cluster.entry("revenue", STATE)["caveats"]["incomplete"].is_string());
     cluster.becomes_with_notice(count, "0\n", notice);
-    let agent = ureq::Agent::config_builder()
-        .proxy(None)
-        .build()
-        .new_agent();
     let arrow = url(&cluster.worker, "http");
-    let response = agent
-        .post(format!("{}/query", arrow.trim_end_matches("/query")))
-        .send(count);
-    let stream = response.unwrap().body_mut().read_to_vec().unwrap();
-    let stream = String::from_utf8_lossy(&stream);
+    let query = format!("{}/query", arrow.trim_end_matches("/query"));
+    let stream = crate::http::succeeds("POST", &query, &[], count);
     assert!(stream.contains("thalweg.notices") && stream.contains(notice));
     cluster.flow("resume job").succeeds();
     await_rows();

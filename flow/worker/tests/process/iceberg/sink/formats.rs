@@ -141,15 +141,10 @@ fn send_connect_envelopes(rig: &Rig) {
 fn send_avro_envelopes(rig: &Rig, registry: &str, id_type: &str, changes: &[(u8, u8, &str)]) {
     let record = |name, fields| json!({"type": "record", "name": name, "fields": fields});
     let register = |subject: &str, schema: Value| {
-        let agent = ureq::Agent::config_builder()
-            .proxy(None)
-            .build()
-            .new_agent();
-        let request = agent.post(format!("{registry}/subjects/{subject}/versions"));
-        let mut response = request
-            .send_json(json!({"schema": schema.to_string()}))
-            .unwrap();
-        let id = response.body_mut().read_json::<Value>().unwrap()["id"].as_u64();
+        let url = format!("{registry}/subjects/{subject}/versions");
+        let body = json!({"schema": schema.to_string()}).to_string();
+        let response = crate::http::succeeds("POST", &url, &[crate::http::JSON], &body);
+        let id = response.parse::<Value>().unwrap()["id"].as_u64();
         id.unwrap().to_be_bytes()[3..].to_vec()
     };
 

@@ -82,21 +82,9 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) fn forward(self) -> Option<(u16, String)> {
-        let config = ureq::Agent::config_builder()
-            .proxy(None)
-            .http_status_as_error(false);
-        let agent = config.build().new_agent();
-        let response = match self.body {
-            Some(body) => agent
-                .post(self.url)
-                .content_type("application/json")
-                .send(body),
-            None => agent.get(self.url).call(),
-        };
-        let mut response = response.ok()?;
-        Some((
-            response.status().as_u16(),
-            response.body_mut().read_to_string().ok()?,
-        ))
+        match self.body {
+            Some(body) => crate::http::request("POST", &self.url, &[crate::http::JSON], &body),
+            None => crate::http::request("GET", &self.url, &[], ""),
+        }
     }
 }
