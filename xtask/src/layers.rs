@@ -6,20 +6,21 @@
 pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     ("model", &[]),
     ("platform", &[]),
+    ("text", &[]),
     ("wire", &["model"]),
     ("wire-json", &[]),
     ("log", &["model", "platform"]),
     ("consensus", &["model"]),
     (
         "smartmodule-host",
-        &["model", "platform", "registry", "flow/transforms"],
+        &["model", "platform", "registry", "flow/transforms", "text"],
     ),
     ("credentials", &[]),
     ("kerberos", &["credentials"]),
-    ("registry", &[]),
+    ("registry", &["text"]),
     ("replica", &["model", "log", "consensus"]),
     ("coordinator", &["model", "wire"]),
-    ("metadata", &["model", "wire"]),
+    ("metadata", &["model", "wire", "text"]),
     ("planner", &["model"]),
     (
         "cluster",
@@ -34,7 +35,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     ),
     ("tiering", &["model", "log", "replica"]),
     ("dataflow", &["model", "smartmodule-host"]),
-    ("client", &["model", "wire", "credentials"]),
+    ("client", &["model", "wire", "credentials", "text"]),
     ("link", &["model", "wire", "metadata", "client"]),
     (
         "compat",
@@ -46,6 +47,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "metadata",
             "client",
             "link",
+            "text",
         ],
     ),
     (
@@ -62,9 +64,13 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "planner",
             "registry",
             "smartmodule-host",
+            "text",
         ],
     ),
-    ("api", &["model", "wire", "metadata", "registry", "client"]),
+    (
+        "api",
+        &["model", "wire", "metadata", "registry", "client", "text"],
+    ),
     (
         "broker",
         &[
@@ -86,6 +92,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "client",
             "link",
             "cli",
+            "text",
         ],
     ),
     (
@@ -114,6 +121,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "credentials",
             "registry",
             "cli",
+            "text",
         ],
     ),
     ("testkit", &[]),
@@ -121,15 +129,21 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     ("examples", &[]),
     ("xtask", &["testkit"]),
     ("flow/model", &[]),
-    ("flow/yaml", &[]),
+    ("flow/yaml", &["text"]),
     ("flow/cdc", &[]),
     ("flow/guest", &[]),
-    ("flow/transforms", &[]),
+    ("flow/transforms", &["text"]),
     ("flow/udf", &["flow/model"]),
-    ("flow/format", &["flow/cdc", "flow/model", "registry"]),
+    (
+        "flow/format",
+        &["flow/cdc", "flow/model", "registry", "text"],
+    ),
     ("flow/expr", &["flow/model", "flow/format"]),
     ("flow/plan", &["flow/model", "flow/expr"]),
-    ("flow/sql", &["flow/model", "flow/expr", "flow/plan"]),
+    (
+        "flow/sql",
+        &["flow/model", "flow/expr", "flow/plan", "text"],
+    ),
     ("flow/engine", &["flow/model", "flow/expr", "flow/plan"]),
     (
         "flow/query",
@@ -147,6 +161,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "flow/yaml",
             "client",
             "model",
+            "text",
         ],
     ),
     (
@@ -158,6 +173,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "flow/yaml",
             "client",
             "platform",
+            "text",
         ],
     ),
     (
@@ -172,6 +188,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "client",
             "credentials",
             "model",
+            "text",
         ],
     ),
     (
@@ -215,6 +232,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "flow/state",
             "flow/transforms",
             "client",
+            "text",
         ],
     ),
     (
@@ -263,6 +281,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "client",
             "model",
             "wire",
+            "text",
         ],
     ),
     (
@@ -307,6 +326,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "model",
             "smartmodule-host",
             "wire",
+            "text",
         ],
     ),
     (
@@ -328,6 +348,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "client",
             "model",
             "wire",
+            "text",
         ],
     ),
     ("flow/bench", &["flow/model", "client", "model", "testkit"]),

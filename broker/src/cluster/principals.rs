@@ -11,9 +11,9 @@ use std::rc::Rc;
 
 use thalweg_cluster::controller::has_left;
 use thalweg_metadata::acl::{CLUSTER_NAME, Requester};
-use thalweg_metadata::start::encoding::decode;
 use thalweg_model::BrokerId;
 use thalweg_model::acl::{Operation, ResourceType};
+use thalweg_text::encoding::decode;
 
 use super::Cluster;
 use crate::peers::{Claim, Remote};
@@ -137,7 +137,8 @@ fn has_cluster_action(cluster: &Cluster, remote: &Remote) -> bool {
 }
 
 fn read(path: &Path) -> io::Result<ByNode> {
-    let text = decode(&fs::read(path)?).map_err(io::Error::other)?;
+    let bytes = fs::read(path)?;
+    let text = decode(&bytes).map_err(io::Error::other)?;
     let entries = text.lines().filter(|line| !line.is_empty()).map(|line| {
         let (node, principal) = line.split_once('=')?;
         Some((BrokerId(node.parse().ok()?), principal.to_owned()))

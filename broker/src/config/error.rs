@@ -4,8 +4,8 @@ use std::io;
 use std::path::PathBuf;
 
 use thalweg_metadata::start::Problem;
-use thalweg_metadata::start::encoding::NotTextError;
-use thalweg_metadata::start::properties::MalformedEscape;
+use thalweg_text::encoding::NotText;
+use thalweg_text::properties;
 
 /// The configuration cannot be read or is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -26,16 +26,16 @@ pub(crate) enum ConfigError {
         path: PathBuf,
         /// The syntax error.
         #[source]
-        cause: MalformedEscape,
+        cause: properties::Error,
     },
-    /// The properties file is not text.
+    /// A file that holds the value of a setting is not text.
     #[error("cannot read the settings in {}: {cause}", path.display())]
     NoText {
         /// The file.
         path: PathBuf,
         /// The decoding error.
         #[source]
-        cause: NotTextError,
+        cause: NotText,
     },
     /// Some settings are wrong.
     #[error("{} wrong:{}", if .0.len() == 1 { "one setting is" } else { "several settings are" }, list(.0))]

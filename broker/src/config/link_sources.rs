@@ -6,7 +6,6 @@
 
 use std::path::Path;
 
-use thalweg_metadata::start::encoding::decode;
 use thalweg_metadata::start::{LINK_SOURCES_DIR, Settings};
 use thalweg_model::check_topic_name;
 
@@ -32,9 +31,8 @@ pub(crate) fn read_client_file(path: &Path) -> Result<Vec<(String, String)>, Str
 
 fn read(path: &Path) -> Result<Vec<(String, String)>, String> {
     let bytes = std::fs::read(path).map_err(|cause| cause.to_string())?;
-    let text = decode(&bytes).map_err(|cause| cause.to_string())?;
     let mut settings = Settings::default();
-    let added = settings.add_file(path, &text);
+    let added = settings.add_file(path, &bytes);
     added.map_err(|cause| cause.to_string())?;
     let environment: Vec<_> = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))

@@ -4,6 +4,8 @@
 //! The result is a flat map with the origin of each value. Dynamic settings come from the
 //! controller and override these; see `thalweg_metadata::config::ConfigLayers`.
 
+use thalweg_text::encoding::{self, UTF_8};
+
 mod auto_address;
 mod classes;
 pub(crate) mod compaction;
@@ -56,7 +58,6 @@ use thalweg_credentials::sasl::initial_users::InitialUser;
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::config::{ConfigLayers, ConfigResource, StaticConfigs};
 use thalweg_metadata::record::Role;
-use thalweg_metadata::start::encoding::decode;
 use thalweg_metadata::start::{
     DATA_DEFAULT, EdgeSettings, FLUVIO_DEFAULT_LISTENERS, FluvioListeners, HttpSettings,
     InitialTopic, METRICS_LISTENER, MetricsListener, Origin, QuorumSettings, ResourceSettings,
@@ -122,16 +123,26 @@ fn has_other_nodes(settings: &Settings, quorum: &QuorumSettings) -> Option<bool>
     Some(quorum.has_others(BrokerId(id)))
 }
 
-/// Reads a text file in any of the encodings that editors commonly use.
-fn read_text(path: &Path) -> Result<String, ConfigError> {
-    let bytes = std::fs::read(path).map_err(|cause| ConfigError::Unreadable {
-        path: path.to_owned(),
-        cause,
-    })?;
-    decode(&bytes).map_err(|cause| ConfigError::NoText {
+fn read_file(path: &Path) -> Result<Vec<u8>, ConfigError> {
+    std::fs::read(path).map_err(|cause| ConfigError::Unreadable {
         path: path.to_owned(),
         cause,
     })
+}
+
+fn read_text(path: &Path) -> Result<String, ConfigError> {
+    let text = encoding::decode(&read_file(path)?).map(String::from);
+    text.map_err(|cause| ConfigError::NoText {
+        path: path.to_owned(),
+        cause,
+    })
+}
+
+/// Reads a JAAS file. Its parser refuses the bytes that are no text, unless they are in a comment.
+fn read_jaas(path: &Path) -> Result<String, ConfigError> {
+    let bytes = read_file(path)?;
+    let (text, _) = encoding::decode_leniently(&bytes, UTF_8);
+    Ok(text.into_owned())
 }
 
 impl BrokerConfig {
@@ -165,8 +176,7 @@ impl BrokerConfig {
         }
 
         if let Some(path) = &options.properties {
-            let text = read_text(path)?;
-            let added = settings.add_file(path, &text);
+            let added = settings.add_file(path, &read_file(path)?);
             added.map_err(|cause| ConfigError::Malformed {
                 path: path.clone(),
                 cause,
@@ -229,7 +239,7 @@ impl BrokerConfig {
 
         let has_sasl = listeners.iter().any(|listener| listener.protocol.has_login);
         let jaas = match jaas_file.filter(|_| has_sasl) {
-            Some(path) => Some(read_text(path)?),
+            Some(path) => Some(read_jaas(path)?),
             None => None,
         };
         let protocols = listeners

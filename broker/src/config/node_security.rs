@@ -5,7 +5,7 @@ use std::path::Path;
 use thalweg_metadata::record::Role;
 use thalweg_metadata::start::{Problem, QuorumSettings, Settings};
 
-use super::{has_other_nodes, read_text};
+use super::{has_other_nodes, read_jaas};
 use crate::security::{ListenerSecurity, NodeSecurity, listener_security};
 
 /// Why the controller listener cannot be protected as configured.
@@ -28,7 +28,7 @@ pub(super) fn load(
 
     let jaas = jaas_file
         .filter(|_| listener.protocol.has_login)
-        .map(read_text)
+        .map(read_jaas)
         .transpose();
     let security = jaas
         .map_err(|error| {
@@ -72,7 +72,7 @@ pub(super) fn for_clients(
         Role::Combined => !listener.protocol.has_tls,
         Role::Broker => false,
     })?;
-    let jaas = jaas_file.and_then(|path| read_text(path).ok());
+    let jaas = jaas_file.and_then(|path| read_jaas(path).ok());
     let named = [(listener.bound.name.as_str(), listener.protocol)];
     listener_security(settings, named.into_iter(), jaas.as_deref())
         .ok()?

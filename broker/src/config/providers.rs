@@ -7,8 +7,8 @@
 use std::path::{Path, PathBuf};
 
 use regex::{Captures, Regex};
-use thalweg_metadata::start::encoding::decode;
-use thalweg_metadata::start::{Problem, Settings, properties};
+use thalweg_metadata::start::{Problem, Settings};
+use thalweg_text::{encoding, properties};
 
 const PROVIDERS: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
@@ -170,8 +170,8 @@ impl Provider<'_> {
     }
 
     fn property(&self, path: &str, key: &str) -> Result<String, String> {
-        let text = read(&self.allowed_path(path)?)?;
-        let entries = properties::parse(&text).map_err(|error| error.to_string())?;
+        let file = std::fs::read(self.allowed_path(path)?).map_err(|error| error.to_string())?;
+        let entries = properties::parse(&file).map_err(|error| error.to_string())?;
         let entry = entries.into_iter().rfind(|entry| entry.key == key);
         Ok(entry.ok_or("the file has no such key")?.value)
     }
@@ -240,5 +240,6 @@ impl Provider<'_> {
 
 fn read(path: &Path) -> Result<String, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-    decode(&bytes).map_err(|error| error.to_string())
+    let text = encoding::decode(&bytes).map_err(|error| error.to_string())?;
+    Ok(text.into_owned())
 }

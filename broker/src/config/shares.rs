@@ -6,6 +6,7 @@ use thalweg_coordinator::share::SharePartitionConfig;
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::config::ConfigResource;
 use thalweg_replica::Isolation;
+use thalweg_text::duration;
 
 use super::BrokerConfig;
 
@@ -121,35 +122,17 @@ fn parse_may_renew(text: Option<&str>) -> bool {
     text.is_none_or(|text| !text.eq_ignore_ascii_case("false"))
 }
 
-/// Reads a value that was checked when it was set.
+/// Reads a value that was checked when it was set. A stored duration that is not ISO 8601 skips no
+/// record.
 fn parse_offset_reset(text: &str) -> ShareOffsetReset {
     let text = text.to_ascii_lowercase();
-    match text.strip_prefix("by_duration:p") {
-        Some(parts) => ShareOffsetReset::ByDuration(duration(parts)),
+    match text.strip_prefix("by_duration:") {
+        Some(age) => {
+            ShareOffsetReset::ByDuration(duration::parse_iso(age).unwrap_or(Duration::MAX))
+        }
         None if text == "earliest" => ShareOffsetReset::Earliest,
         None => ShareOffsetReset::Latest,
     }
-}
-
-/// Parses the ISO 8601 duration `nDTnHnMn.nS`, given in lower case.
-fn duration(parts: &str) -> Duration {
-    let mut total = Duration::ZERO;
-    for part in parts.split_inclusive(|c: char| c.is_ascii_alphabetic()) {
-        let Some((at, unit)) = part.char_indices().next_back() else {
-            continue;
-        };
-        let seconds = match unit {
-            'd' => 86_400.0,
-            'h' => 3_600.0,
-            'm' => 60.0,
-            's' => 1.0,
-            _ => continue,
-        };
-        let count: f64 = part[..at].parse().unwrap_or(0.0);
-        let more = Duration::try_from_secs_f64(count * seconds);
-        total = total.saturating_add(more.unwrap_or(Duration::MAX));
-    }
-    total
 }
 
 #[cfg(test)]

@@ -49,12 +49,11 @@ fn load_error(file: impl AsRef<[u8]>) -> String {
 fn properties_files_are_read_in_common_encodings() {
     let text = "log.retention.hours=48\r\nbroker.rack=k\u{f6}ln\r\n";
     let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let latin: Vec<u8> = text.chars().map(|c| u8::try_from(c).unwrap()).collect();
     for bytes in [
         text.as_bytes().to_vec(),
         [b"\xEF\xBB\xBF", text.as_bytes()].concat(),
         [b"\xFF\xFE".to_vec(), utf16].concat(),
-        latin,
+        [b"# f\xfcr K\xf6ln\r\n", text.as_bytes()].concat(),
     ] {
         let config = load(&bytes, &[], &[]).unwrap();
         let settings = config.static_configs();
@@ -63,11 +62,11 @@ fn properties_files_are_read_in_common_encodings() {
         assert_eq!(config.report().notices.len(), 1, "{:?}", config.report());
     }
 
-    let message = load_error(b"\x7fELF\0\0\0");
-    assert!(
-        message.contains("server.properties: it is not a text file"),
-        "{message}"
-    );
+    for (bytes, line) in [(&b"\x7fELF\0\0\0"[..], 1), (b"#\nbroker.rack=k\xf6ln", 2)] {
+        let message = load_error(bytes);
+        let cause = format!("server.properties: line {line} is not valid UTF-8 text");
+        assert!(message.contains(&cause), "{message}");
+    }
 }
 
 /// An invalid value is reported once, and causes no follow-on errors.

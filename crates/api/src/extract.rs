@@ -4,6 +4,7 @@ use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
+use thalweg_text::encoding::{self, NotText};
 
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
@@ -63,20 +64,11 @@ impl<T: DeserializeOwned + Send + 'static, S: Send + Sync, const HAS_RECORDS: bo
 
 /// A body as text. It may have a byte order mark, as files from Windows do.
 pub(crate) fn text(body: &[u8]) -> ApiResult<String> {
-    // Text that is neither UTF-8 nor UTF-16 is read as Latin-1, which would change any characters
-    // of UTF-8 or Windows-1252 in it.
-    let is_latin1 = |chunk: std::str::Utf8Chunk<'_>| {
-        chunk.valid().is_ascii() && chunk.invalid().iter().all(|byte| *byte >= 0xa0)
-    };
-    if let Err(error) = str::from_utf8(body)
-        && !body.contains(&0)
-        && !body.utf8_chunks().all(is_latin1)
-    {
-        let at = error.valid_up_to() + 1;
-        return Err(ApiError::invalid(format!(
-            "byte {at} of the body is not UTF-8: convert the body to UTF-8"
-        )));
-    }
-    thalweg_model::encoding::decode(body)
-        .map_err(|error| ApiError::invalid(format!("the body is not text: {error}")))
+    let text = encoding::decode(body).map_err(|NotText { line, encoding }| {
+        let name = encoding.name();
+        ApiError::invalid(format!(
+            "line {line} of the body is not valid {name} text: convert the body to UTF-8"
+        ))
+    })?;
+    Ok(text.into_owned())
 }

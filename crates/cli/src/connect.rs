@@ -9,7 +9,6 @@ use crate::client_properties::{self, servers};
 use crate::failure::Failure;
 use crate::profile;
 use crate::properties;
-use crate::time_text::parse_duration;
 
 pub(crate) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 pub(crate) const BOOTSTRAP_VARIABLE: &str = "THALWEG_BOOTSTRAP";
@@ -44,11 +43,8 @@ fn pair(text: &str) -> Result<(String, String), &'static str> {
 }
 
 fn timeout(text: &str) -> Result<Duration, &'static str> {
-    let seconds = text.parse().ok().map(Duration::from_secs);
-    let millis = parse_duration(text).and_then(|millis| u64::try_from(millis).ok());
     let range = Duration::from_secs(1)..=Duration::from_hours(1);
-    seconds
-        .or_else(|| millis.map(Duration::from_millis))
+    thalweg_text::duration::parse_with_unit(text, "s")
         .filter(|timeout| range.contains(timeout))
         .ok_or("expected seconds, or a duration such as 2m, up to an hour")
 }

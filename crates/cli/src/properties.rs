@@ -1,9 +1,9 @@
-//! Java properties files, read with the broker's parser.
+//! Reads and writes the properties files of clients.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use thalweg_model::{encoding, properties};
+use thalweg_text::properties;
 
 /// The entries of a file in order. Values are trimmed, as Kafka trims them.
 pub(crate) fn read(path: impl AsRef<Path>) -> Result<Vec<(String, String)>, String> {
@@ -15,8 +15,7 @@ pub(crate) fn read(path: impl AsRef<Path>) -> Result<Vec<(String, String)>, Stri
 }
 
 fn parse(bytes: &[u8]) -> Result<Vec<(String, String)>, String> {
-    let text = encoding::decode(bytes).map_err(|cause| cause.to_string())?;
-    let entries = properties::parse(&text).map_err(|cause| cause.to_string())?;
+    let entries = properties::parse(bytes).map_err(|cause| cause.to_string())?;
     // A value of white space alone was escaped on purpose, as in `key.separator=\t`.
     let pair = |entry: properties::Entry| match entry.value.trim() {
         "" => (entry.key, entry.value),

@@ -1,6 +1,7 @@
-//! Parses and formats times and durations.
+//! Parses and formats times.
 
 use thalweg_model::Timestamp;
+use thalweg_text::duration;
 use time::{Date, Duration, Month, OffsetDateTime};
 
 use crate::source::{InputError, shortened};
@@ -45,7 +46,7 @@ pub(crate) fn parse_time(text: &str) -> Result<TimeSpec, String> {
         return Ok(TimeSpec::At(Timestamp(millis)));
     }
     let ago = text.strip_prefix('-').unwrap_or(text);
-    if let Some(millis) = parse_duration(ago) {
+    if let Some(millis) = duration::parse_ms(ago) {
         return Ok(TimeSpec::Ago(millis));
     }
     let millis = parse_date_time(text).ok_or_else(expected)?;
@@ -144,36 +145,6 @@ fn is_compact_date(digits: &str) -> bool {
             14 | 17 => true,
             _ => false,
         }
-}
-
-/// Parses a duration such as `1w1d2h3m4s5ms`, with any of the units, into milliseconds.
-pub(crate) fn parse_duration(text: &str) -> Option<i64> {
-    let mut rest = text.trim();
-    let mut total = 0_i64;
-    if rest.is_empty() {
-        return None;
-    }
-
-    while !rest.is_empty() {
-        let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
-        let (number, after) = rest.split_at(digits);
-        let after = after.trim_start();
-        let letters = after.bytes().take_while(u8::is_ascii_alphabetic).count();
-        let (unit, after) = after.split_at(letters);
-        let unit = match unit {
-            "ms" => 1,
-            "s" | "sec" | "second" | "seconds" => SECOND_MS,
-            "m" | "min" | "minute" | "minutes" => MINUTE_MS,
-            "h" | "hour" | "hours" => HOUR_MS,
-            "d" | "day" | "days" => DAY_MS,
-            "w" | "week" | "weeks" => 7 * DAY_MS,
-            _ => return None,
-        };
-        let number: i64 = number.parse().ok()?;
-        total = total.checked_add(number.checked_mul(unit)?)?;
-        rest = after.trim_start();
-    }
-    Some(total)
 }
 
 fn parse_date_time(text: &str) -> Option<i64> {

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use thalweg_model::{encoding, properties};
+use thalweg_text::{encoding, properties};
 
 /// Replaces `${NAME:KEY}` and `${NAME:PATH:KEY}` for the providers that `config.providers` lists
 /// (KIP-421). Returns the files that they have read.
@@ -46,8 +46,7 @@ pub fn provide(provider: &str, argument: &str, files: &mut Vec<PathBuf>) -> Resu
         ("EnvVarConfigProvider" | "env", None) => std::env::var(argument).ok(),
         ("FileConfigProvider" | "file", Some((path, key))) => {
             files.push(path.into());
-            let entries =
-                properties::parse(&read(path.as_ref())?).map_err(|cause| cause.to_string())?;
+            let entries = read(path.as_ref(), properties::parse)?;
             entries
                 .into_iter()
                 .rfind(|it| it.key == key)
@@ -55,7 +54,7 @@ pub fn provide(provider: &str, argument: &str, files: &mut Vec<PathBuf>) -> Resu
         }
         ("DirectoryConfigProvider" | "dir" | "directory", Some((directory, name))) => {
             let path = Path::new(directory).join(name);
-            let text = read(&path)?;
+            let text = read(&path, |bytes| encoding::decode(bytes).map(String::from))?;
             files.push(path);
             Some(text)
         }
@@ -69,10 +68,10 @@ pub fn provide(provider: &str, argument: &str, files: &mut Vec<PathBuf>) -> Resu
     found.ok_or_else(|| "it has no value".to_owned())
 }
 
-fn read(path: &Path) -> Result<String, String> {
+fn read<T, E: ToString>(path: &Path, parse: fn(&[u8]) -> Result<T, E>) -> Result<T, String> {
     let bytes = std::fs::read(path).map_err(|cause| cause.to_string());
-    let text = bytes.and_then(|bytes| encoding::decode(&bytes).map_err(|cause| cause.to_string()));
-    text.map_err(|cause| format!("cannot read {}: {cause}", path.display()))
+    let content = bytes.and_then(|bytes| parse(&bytes).map_err(|cause| cause.to_string()));
+    content.map_err(|cause| format!("cannot read {}: {cause}", path.display()))
 }
 
 #[cfg(test)]

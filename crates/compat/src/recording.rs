@@ -11,6 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
+use thalweg_text::encoding::without_mark;
 
 use crate::batches::Summary;
 
@@ -154,7 +155,7 @@ pub(crate) fn read(input: impl Read) -> Result<(Start, Vec<Exchange>)> {
         "it is truncated; end a recording with Ctrl-C or SIGTERM, and copy all of it";
     let mut input = BufReader::new(input.take(2 * BYTES_MAX as u64));
     let first = input.fill_buf()?;
-    let text = first.strip_prefix("\u{feff}".as_bytes()).unwrap_or(first);
+    let text = without_mark(first);
     ensure!(
         text.starts_with(b"{") && String::from_utf8_lossy(text).contains(&format!("\"{FORMAT}\"")),
         "it is not a recording of `thalweg compat record`, which writes uncompressed JSON lines in UTF-8"

@@ -1,5 +1,6 @@
 //! Parses JAAS configuration: `sasl.jaas.config`, and the files that `KAFKA_OPTS` names.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 /// A login module entry: `Module required key="value" …;`
@@ -41,6 +42,9 @@ pub enum JaasError {
         "syntax error at token {0} of the JAAS configuration: write Module required key=\"value\";"
     )]
     Misplaced(usize),
+    /// A name or a value in this line has a NUL, which also stands for bytes that are no text.
+    #[error("line {0} of the JAAS configuration is not valid text; save the file as UTF-8")]
+    NotText(usize),
     /// The control flag, such as `required`, is missing.
     #[error(
         "a login module needs one of required, requisite, sufficient, optional after its name; quote values that contain a semicolon"
@@ -98,8 +102,11 @@ enum Token {
 
 fn tokens(text: &str) -> Result<Vec<Token>, JaasError> {
     let mut tokens = Vec::new();
-    let mut chars = text.chars().peekable();
+    let line = Cell::new(1);
+    let count_line = |c: &char| line.set(line.get() + usize::from(*c == '\n'));
+    let mut chars = text.chars().inspect(count_line).peekable();
     while let Some(c) = chars.next() {
+        let start = line.get();
         match c {
             '=' | ';' | '{' | '}' => tokens.push(Token::Symbol(c)),
             '"' | '\'' => tokens.push(Token::Word(quoted(&mut chars, c)?)),
@@ -124,6 +131,9 @@ fn tokens(text: &str) -> Result<Vec<Token>, JaasError> {
                 }
                 tokens.push(Token::Word(word));
             }
+        }
+        if matches!(tokens.last(), Some(Token::Word(word)) if word.contains('\0')) {
+            return Err(JaasError::NotText(start));
         }
     }
     Ok(tokens)
@@ -244,6 +254,10 @@ mod tests {
             ("A required x secret;", JaasError::Misplaced(4)),
             ("A x=secret;", JaasError::NoFlag("A".to_owned())),
             ("A required /* secret", JaasError::Unfinished),
+            (
+                "// \0\nA /* \0 */ required\nx=\"secret\0\";",
+                JaasError::NotText(3),
+            ),
         ] {
             let found = logins(text).expect_err(text);
             assert_eq!(found, error);

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Deserialize;
-use thalweg_model::parse_duration;
+use thalweg_text::duration;
 
 /// The maximum number of steps in a chain.
 pub const STEPS_MAX: usize = 8;
@@ -167,7 +167,7 @@ impl LongLookBack {
     fn read(self) -> Result<LookBackSpec, TransformsError> {
         let age = match self.age {
             None => None,
-            Some(text) => match parse_duration(&text) {
+            Some(text) => match duration::parse_with_unit(&text, "s") {
                 Some(age) => Some(age),
                 None => return syntax_error(format!("{text} is not a duration")),
             },
@@ -276,7 +276,7 @@ fn short_look_back(text: &str) -> Result<LookBackSpec, TransformsError> {
     for word in text.split_whitespace() {
         if let Ok(last) = word.parse() {
             spec.last = last;
-        } else if let Some(age) = parse_duration(word) {
+        } else if let Some(age) = duration::parse(word) {
             spec.age = Some(age);
         } else {
             return syntax_error(format!(

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use serde::de::IgnoredAny;
+use thalweg_text::encoding::text_without_mark;
 
 use crate::avro::Bare;
 use crate::budget::Budget;
@@ -114,17 +115,15 @@ impl Codec {
             return Err(format!("it exceeds {RECORD_TEXT_BYTES_MAX} bytes"));
         }
         let text = str::from_utf8(text).map_err(|_invalid| "it is not UTF-8")?;
-        let payload = self
-            .payload(text.trim_start_matches('\u{feff}'))
-            .or_else(|reason| {
-                // Where strings are one choice of several, a faulty object must not be stored as
-                // one.
-                if text.trim_start().starts_with(['{', '[', '"']) {
-                    return Err(reason);
-                }
-                self.payload(&Json::from(text).to_string())
-                    .map_err(|_either| reason)
-            });
+        let payload = self.payload(text_without_mark(text)).or_else(|reason| {
+            // Where strings are one choice of several, a faulty object must not be stored as
+            // one.
+            if text.trim_start().starts_with(['{', '[', '"']) {
+                return Err(reason);
+            }
+            self.payload(&Json::from(text).to_string())
+                .map_err(|_either| reason)
+        });
         Ok([&[0][..], &self.id.to_be_bytes(), &payload?].concat())
     }
 

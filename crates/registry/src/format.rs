@@ -1,5 +1,7 @@
 //! A common interface to Avro, Protobuf and JSON Schema.
 
+use thalweg_text::encoding::text_without_mark;
+
 use crate::avro::Avro;
 use crate::error::Checked;
 use crate::json_schema::JsonSchema;
@@ -54,7 +56,7 @@ impl Parsed {
         imports: &[Import<'_>],
         style: Style,
     ) -> Checked<Self> {
-        let text = text.trim_start_matches('\u{feff}');
+        let text = text_without_mark(text);
         match format {
             "AVRO" => Avro::parse(text, imports, style).map(Self::Avro),
             "PROTOBUF" => Protobuf::parse(text, imports, style).map(Self::Protobuf),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::Value;
 use thalweg_model::backoff::Backoff;
+use thalweg_text::size::{self, Units};
 use url::Url;
 
 /// Text that may refer to secrets: `${{ secrets.NAME }}`, or `{secret: {name: NAME}}` as a whole.
@@ -80,16 +81,11 @@ impl TryFrom<Value> for Size {
     type Error = &'static str;
 
     fn try_from(value: Value) -> Result<Self, Self::Error> {
-        let text = value.as_str().map_or(value.to_string(), str::to_lowercase);
-        let unit = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
-        let prefix = unit.trim().trim_end_matches('b');
-        let base: f64 = if prefix.ends_with('i') { 1024.0 } else { 1e3 };
-        let mut prefixes = ["", "k", "m", "g", "t"].iter().zip(0..);
-        let power = prefixes.find(|(p, _)| **p == prefix.trim_end_matches('i'));
-        match (text[..text.len() - unit.len()].parse::<f64>(), power) {
-            (Ok(number), Some((_, power))) => Ok(Self((number * base.powi(power)) as usize)),
-            _ => Err("expected a size such as 1024, 16kb or 1MiB"),
-        }
+        let text = value.as_str().map_or(value.to_string(), str::to_owned);
+        size::parse(&text, Units::Fluvio)
+            .and_then(|bytes| bytes.try_into().ok())
+            .map(Self)
+            .ok_or("expected a size such as 1024, 16kb or 1MiB")
     }
 }
 

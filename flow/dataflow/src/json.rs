@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use thalweg_text::encoding::text_without_mark;
 
 use crate::model::Codec;
 use crate::schema::{Definition, Definitions, Member, Type};
@@ -81,7 +82,7 @@ impl Converter<'_> {
             }
             (Codec::Bytes, false) => out = serde_json::from_slice(bytes).map_err(refuse)?,
             (Codec::Json(data_type), _) => {
-                let value: &RawValue = serde_json::from_str(text()?.trim_start_matches('\u{feff}'))
+                let value: &RawValue = serde_json::from_str(text_without_mark(text()?))
                     .map_err(|cause| format!("not valid JSON: {cause}"))?;
                 self.value(value.get(), data_type, &mut out, 0)?;
             }

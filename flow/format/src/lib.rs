@@ -37,6 +37,7 @@ pub use raw::Charset;
 use remark::Remark;
 use source_notes::SourceNotes;
 pub use text::{TextDecoder, text_or_hex};
+use thalweg_text::encoding::text_without_mark;
 
 /// The names that [`Format::new`] accepts.
 pub const FORMATS: &[&str] = &[
@@ -592,7 +593,7 @@ fn text_of(record: &[u8]) -> Result<&str, RecordError> {
         return Ok(text);
     }
     match std::str::from_utf8(record) {
-        Ok(text) => Ok(text.strip_prefix('\u{feff}').unwrap_or(text)),
+        Ok(text) => Ok(text_without_mark(text)),
         Err(error) => Err(RecordError::new(format!(
             "the record is not UTF-8 text (at byte {})",
             error.valid_up_to()

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use flow_plan::Position;
+use thalweg_text::encoding::text_without_mark;
 
 /// A script with the byte offset of each line.
 pub(crate) struct Lines<'a> {
@@ -13,7 +14,7 @@ pub(crate) struct Lines<'a> {
 
 impl<'a> Lines<'a> {
     pub(crate) fn new(script: &'a str) -> Self {
-        let script = script.trim_start_matches('\u{feff}');
+        let script = text_without_mark(script);
         let later = script.match_indices('\n').map(|(at, _)| at + 1);
         Self {
             script,

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use encoding_rs::{Encoding, UTF_8};
 use heck::{ToLowerCamelCase, ToSnakeCase};
 use serde_json::Value;
+use thalweg_text::encoding::{Encoding, UTF_8};
 
 use crate::{Parameters, text};
 

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
-    crate::text::decode(bytes, encoding_rs::UTF_8)
+    crate::text::decode(bytes, thalweg_text::encoding::UTF_8)
 }
 
 /// Parses one JSON value.

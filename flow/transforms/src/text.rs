@@ -2,29 +2,17 @@
 
 use std::borrow::Cow;
 
-use encoding_rs::{Encoding, UTF_8};
+use thalweg_text::encoding::{self, Encoding, NotText, UTF_8};
 
 /// A byte order mark overrides `encoding`.
 pub(crate) fn decode<'a>(
     bytes: &'a [u8],
     encoding: &'static Encoding,
 ) -> Result<Cow<'a, str>, String> {
-    let (text, encoding, is_malformed) = encoding.decode(bytes);
-    let wrong = if is_malformed { '\u{fffd}' } else { '\0' };
-    match text.find(wrong) {
-        None => Ok(text),
-        Some(at) => Err(format!(
-            "line {} is not valid {} text; the data is binary or in another encoding",
-            line_at(&text, at),
-            encoding.name()
-        )),
-    }
-}
-
-/// The number of the line that holds a byte.
-pub(crate) fn line_at(text: &str, at: usize) -> usize {
-    let before = text.bytes().take(at);
-    before.filter(|byte| *byte == b'\n').count() + 1
+    encoding::decode_as(bytes, encoding).map_err(|NotText { line, encoding }| {
+        let name = encoding.name();
+        format!("line {line} is not valid {name} text; the data is binary or in another encoding")
+    })
 }
 
 /// Decodes as the XML declaration says, and removes the declaration so that no parser decodes

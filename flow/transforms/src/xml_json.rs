@@ -5,8 +5,7 @@ use quick_xml::events::{BytesStart, Event};
 use quick_xml::{Reader, XmlVersion, escape};
 use serde_json::map::Entry;
 use serde_json::{Map, Value};
-
-use crate::text::line_at;
+use thalweg_text::encoding::line_at;
 
 /// Each level can become an object in an array, and JSON parsers commonly stop at 128 levels.
 const DEPTH_MAX: usize = 60;

@@ -7,6 +7,8 @@ use std::time::Duration;
 use serde::de::{DeserializeOwned, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 pub use serde_saphyr::Spanned;
+use thalweg_text::duration;
+use thalweg_text::encoding::{self, NotText};
 
 /// The largest file.
 pub const FILE_BYTES_MAX: usize = 4 << 20;
@@ -57,16 +59,11 @@ impl std::error::Error for Error {}
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark. All line ends become `\n`.
 pub fn decode(file: &str, bytes: &[u8]) -> Result<String, Error> {
-    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    if is_malformed || text.contains('\0') {
-        let is_valid = |line: &&str| !line.contains(['\u{fffd}', '\0']);
-        let line = text.lines().take_while(is_valid).count() + 1;
-        let name = encoding.name();
-        let message = format!("not valid {name} text; save the file as UTF-8");
-        return Err(Error::new(file, line, 1, message));
-    }
-    Ok(text)
+    let text = encoding::decode(bytes).map_err(|NotText { line, encoding }| {
+        let message = format!("not valid {} text; save the file as UTF-8", encoding.name());
+        Error::new(file, line, 1, message)
+    })?;
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 /// Deserializes one document. Duplicate keys are errors, and only `true` and `false` are booleans.
@@ -94,8 +91,8 @@ pub fn parse<T: DeserializeOwned>(file: &str, text: &str) -> Result<T, Error> {
 
 /// Reads a duration such as `250ms`, `10s` or `1h 30m`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text.trim())
-        .map_err(|_| format!("'{text}' is not a duration such as 250ms, 10s, 5m or 1h"))
+    duration::parse(text)
+        .ok_or_else(|| format!("'{text}' is not a duration such as 250ms, 10s, 5m or 1h"))
 }
 
 /// A duration that deserializes with [`parse_duration`].

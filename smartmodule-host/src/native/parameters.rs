@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use thalweg_model::parse_duration;
+use thalweg_text::duration;
 
 use crate::module::Parameters;
 
@@ -69,7 +69,7 @@ impl<'p> ParameterReader<'p> {
         let Some(text) = self.take(name) else {
             return Ok(None);
         };
-        let time = parse_duration(&text);
+        let time = duration::parse_with_unit(&text, "s");
         time.map(Some).ok_or_else(|| {
             self.error(format!(
                 "{name}: {text} is not a duration such as 500ms, 5s, 10m, 2h or 1d"

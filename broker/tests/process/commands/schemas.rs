@@ -79,7 +79,7 @@ fn schemas_are_administered() {
         .collect();
     assert_eq!(register(&path, wide).json()["id"], 2);
     let latin = ORDER.chars().map(|it| u8::try_from(it).unwrap()).collect();
-    register(&path, latin).fails_with("save it as UTF-8");
+    register(&path, latin).fails_with("save the file as UTF-8");
     schema("register t-value - -t protobuf", "\n").fails_with("empty");
     schema("register t-value -", "1").fails_with("--type");
 

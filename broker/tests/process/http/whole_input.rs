@@ -75,8 +75,8 @@ fn a_record_that_would_lose_a_member_is_refused() {
         b"value,value_base64\nb,YQ==\n",
     );
     assert!(table.stderr.contains("would be lost"), "{}", table.stderr);
-    // These are a euro sign in Windows-1252, and UTF-8 that is mixed with Latin-1.
-    for text in [&b"\x80"[..], b"\xc3\xa4\xe4"] {
+    // These are a euro sign in Windows-1252, Latin-1, and UTF-8 that is mixed with it.
+    for text in [&b"\x80"[..], b"\xe4", b"\xc3\xa4\xe4"] {
         let (body, json) = (
             [b"{\"value\":\"", text, b"\"}"].concat(),
             ["-H", "Content-Type: application/json"],

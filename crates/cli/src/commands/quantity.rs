@@ -1,22 +1,7 @@
 //! Parses config values with units: `7d` for milliseconds, `10GiB` for bytes.
 
-use crate::time_text::parse_duration;
-
-/// Bytes in each unit; K, M, G and T alone count in steps of 1024, as Java's options do.
-const SIZES: &[(&str, i64)] = &[
-    ("kib", 1 << 10),
-    ("mib", 1 << 20),
-    ("gib", 1 << 30),
-    ("tib", 1 << 40),
-    ("kb", 1_000),
-    ("mb", 1_000_000),
-    ("gb", 1_000_000_000),
-    ("tb", 1_000_000_000_000),
-    ("k", 1 << 10),
-    ("m", 1 << 20),
-    ("g", 1 << 30),
-    ("t", 1 << 40),
-];
+use thalweg_text::duration;
+use thalweg_text::size::{self, Units};
 
 /// Converts a value to the unit that the config's name ends in. Returns `None` for a bare number,
 /// and for a value that cannot be converted.
@@ -33,23 +18,13 @@ pub(super) fn in_unit_of(name: &str, value: &str) -> Option<String> {
         "bytes" => return size(value).map(|bytes| bytes.to_string()),
         _ => return None,
     };
-    let millis = parse_duration(value)?;
+    let millis = duration::parse_ms(value)?;
     (millis % per_unit == 0).then(|| (millis / per_unit).to_string())
 }
 
-/// Parses a size with a unit into bytes.
-pub(super) fn size(text: &str) -> Option<i64> {
-    let text = text.trim().to_ascii_lowercase();
-    let (unit, bytes) = SIZES.iter().find(|(unit, _)| text.ends_with(unit))?;
-    let number = text.strip_suffix(unit)?.trim();
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    // Three digits after the point could be a group of thousands.
-    if fraction.len() > 2 {
-        return None;
-    }
-    let scale = 10_i64.pow(u32::try_from(fraction.len()).ok()?);
-    let scaled: i64 = format!("{whole}{fraction}").parse().ok()?;
-    Some(scaled.checked_mul(*bytes)? / scale)
+/// Parses a size into bytes.
+pub(super) fn size(text: &str) -> Option<u64> {
+    size::parse(text, Units::Broker)
 }
 
 #[cfg(test)]

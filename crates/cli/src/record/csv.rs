@@ -3,11 +3,12 @@
 
 use base64ct::{Base64, Encoding};
 use thalweg_model::batch::Record;
+use thalweg_text::csv::{Cell, Row};
 
 use super::fields::{self, FieldSelection, Layout};
 use super::json::{headers_of, headers_text};
 use super::{Draft, Origin};
-use crate::source::{Cell, Delimiter, InputError, Row, shortened};
+use crate::source::{Delimiter, InputError, shortened};
 use crate::time_text::{field_time, record_time, show_time};
 
 /// The output columns.
@@ -355,9 +356,9 @@ fn text_of(cell: &Cell, line: u64) -> Result<&str, InputError> {
 
 /// The error for a line that is not UTF-8.
 pub(crate) fn not_utf8(line: u64, text: &[u8]) -> InputError {
-    let text = String::from_utf8_lossy(text).into_owned();
+    let text = String::from_utf8_lossy(text).replace('\0', "\\0");
     InputError::new(format!("line {line} is not UTF-8: {}", shortened(&text)))
-        .fix("specify the encoding, as in --encoding windows-1252")
+        .fix("specify the encoding, as in --encoding windows-1252 or utf-16le")
 }
 
 /// Whether a column name looks like data: a date, or a number other than a year.

@@ -1,13 +1,11 @@
-//! Parses CSV as spreadsheets write it.
-//!
-//! The parser is hand-written because libraries omit two things: whether a cell was quoted (which
-//! distinguishes null from empty text), and an error for an unclosed quote, which would otherwise
-//! swallow the rest of the file.
+//! Finds the delimiter of a CSV input, and reads its rows.
 
 use std::io::{BufRead, Cursor, Read};
 use std::str::FromStr;
 
-use super::{InputError, Lines, shortened};
+use thalweg_text::csv::{self, Cause, Cell, Row};
+
+use super::{InputError, Lines};
 use crate::limits::LINE_BYTES_MAX;
 
 /// The delimiters that are detected automatically.
@@ -62,41 +60,10 @@ impl FromStr for Delimiter {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Cell {
-    /// Its text, without the quotes.
-    pub(crate) text: Vec<u8>,
-    pub(crate) quoted: bool,
-}
-
-impl Cell {
-    /// Whether the cell is unquoted and has only whitespace.
-    pub(crate) fn is_blank(&self) -> bool {
-        !self.quoted && self.text.trim_ascii().is_empty()
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Row {
-    /// The line it begins in, from 1.
-    pub(crate) line: u64,
-    pub(crate) cells: Vec<Cell>,
-}
-
-/// A CSV reader, which skips blank rows.
+/// The rows of an input that are not blank.
 pub(crate) struct Table<R> {
-    input: R,
+    rows: csv::Reader<R>,
     delimiter: Delimiter,
-    line: u64,
-}
-
-/// The parser's state within a cell.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
-    Unquoted,
-    Quoted,
-    /// After a quote, which closes the cell unless another follows.
-    Closed,
 }
 
 /// Reads the remaining input as CSV. Without a delimiter, detects it from the first rows.
@@ -137,11 +104,10 @@ pub(crate) fn open(
         }
     }
 
-    Ok(Table {
-        input: Cursor::new(head).chain(input),
-        delimiter: chosen.unwrap_or(Delimiter::COMMA),
-        line,
-    })
+    let delimiter = chosen.unwrap_or(Delimiter::COMMA);
+    let input = Cursor::new(head).chain(input);
+    let rows = csv::Reader::new(input, delimiter.0, line, LINE_BYTES_MAX);
+    Ok(Table { rows, delimiter })
 }
 
 /// Appends one unparsed row, with its terminator. Returns false at the end of the input.
@@ -162,14 +128,14 @@ fn raw_row(input: &mut impl BufRead, row: &mut Vec<u8>) -> Result<bool, InputErr
 impl<R: BufRead> Table<R> {
     /// The next row; none at the end.
     pub(crate) fn next(&mut self) -> Result<Option<Row>, InputError> {
-        loop {
-            let line = self.line;
-            match self.row()? {
-                None => return Ok(None),
-                Some(cells) if cells.iter().all(Cell::is_blank) => {}
-                Some(cells) => return Ok(Some(Row { line, cells })),
+        self.rows.next().transpose().map_err(|error| {
+            let refusal = InputError::new(error.to_string());
+            match error.cause {
+                Cause::UnclosedQuote | Cause::TextAfterQuote => refusal
+                    .fix("close each quote, and write one that belongs to the text as \"\" inside quotes"),
+                Cause::TooLong(_) | Cause::Unreadable(_) => refusal,
             }
-        }
+        })
     }
 
     /// Finds another common delimiter in an unquoted cell, which suggests that the wrong one was
@@ -181,120 +147,24 @@ impl<R: BufRead> Table<R> {
         let mut found = others.filter(|other| !cell.quoted && cell.text.contains(&other.0));
         found.next().map(Delimiter::shown)
     }
-
-    fn row(&mut self) -> Result<Option<Vec<Cell>>, InputError> {
-        let (mut cells, mut cell) = (Vec::new(), Cell::default());
-        let (mut state, mut bytes, mut opened) = (State::Unquoted, 0, self.line);
-        loop {
-            let Some(&byte) = self.input.fill_buf()?.first() else {
-                if state == State::Quoted {
-                    return Err(unclosed(opened));
-                }
-                if bytes == 0 {
-                    return Ok(None);
-                }
-                break;
-            };
-
-            self.input.consume(1);
-            bytes += 1;
-            if bytes > LINE_BYTES_MAX {
-                return Err(unclosed(opened));
-            }
-
-            match (state, byte) {
-                (State::Quoted, b'"') => state = State::Closed,
-                (State::Quoted, _) => {
-                    self.line += u64::from(byte == b'\n');
-                    cell.text.push(byte);
-                }
-                (State::Closed, b'"') => {
-                    cell.text.push(b'"');
-                    state = State::Quoted;
-                }
-                (_, _) if byte == self.delimiter.0 => {
-                    cells.push(std::mem::take(&mut cell));
-                    state = State::Unquoted;
-                }
-                (_, b'\n') => {
-                    self.line += 1;
-                    break;
-                }
-                (_, b'\r') => {
-                    self.line += 1;
-                    if self.input.fill_buf()?.first() == Some(&b'\n') {
-                        self.input.consume(1);
-                    }
-                    break;
-                }
-                (State::Closed, b' ') => {}
-                (State::Closed, _) => {
-                    let text = String::from_utf8_lossy(&cell.text).into_owned();
-                    let reason = format!(
-                        "line {}: unexpected text after the closing quote of \"{}\"",
-                        self.line,
-                        shortened(&text)
-                    );
-                    return Err(
-                        InputError::new(reason).fix("write a quote inside quotes twice: \"\"")
-                    );
-                }
-                (State::Unquoted, b'"') if cell.is_blank() => {
-                    cell.text.clear();
-                    cell.quoted = true;
-                    opened = self.line;
-                    state = State::Quoted;
-                }
-                (State::Unquoted, _) => cell.text.push(byte),
-            }
-        }
-
-        cells.push(cell);
-        Ok(Some(cells))
-    }
-}
-
-fn unclosed(line: u64) -> InputError {
-    InputError::new(format!("line {line} has an unclosed quote"))
-        .fix("close it, or write a quote that belongs to the text as \"\" inside quotes")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn rows(text: &str) -> Result<Vec<(u64, Vec<String>)>, InputError> {
+    fn rows(text: &str) -> Result<Vec<Vec<String>>, InputError> {
         let mut table = open(Lines::new(text.as_bytes()), None)?;
         let mut rows = Vec::new();
         while let Some(row) = table.next()? {
-            let cells = row.cells.into_iter().map(|cell| {
-                let text = String::from_utf8(cell.text).unwrap();
-                if cell.quoted {
-                    format!("<{text}>")
-                } else {
-                    text
-                }
-            });
-            rows.push((row.line, cells.collect()));
+            let cells = row.cells.into_iter();
+            rows.push(
+                cells
+                    .map(|cell| String::from_utf8(cell.text).unwrap())
+                    .collect(),
+            );
         }
         Ok(rows)
-    }
-
-    fn row(line: u64, cells: &[&str]) -> (u64, Vec<String>) {
-        (line, cells.iter().map(|cell| (*cell).to_owned()).collect())
-    }
-
-    #[test]
-    fn quotes_line_ends_and_empty_rows_are_understood() {
-        let text = "a,b\r\n1,\"x, \"\"y\"\"\r\nz\" \r\n,\r\n\n2, \"\"\r3,5\" pipe";
-        let expected = [
-            row(1, &["a", "b"]),
-            row(2, &["1", "<x, \"y\"\r\nz>"]),
-            row(6, &["2", "<>"]),
-            row(7, &["3", "5\" pipe"]),
-        ];
-        assert_eq!(rows(text).unwrap(), expected);
-        assert_eq!(rows("").unwrap(), []);
     }
 
     #[test]
@@ -308,19 +178,11 @@ mod tests {
             ("\"a,b\";c\n1;2", ["1", "2"]),
         ] {
             let rows = rows(text).unwrap();
-            assert_eq!(rows.last().unwrap().1, cells, "{text:?}");
+            assert_eq!(rows.last().unwrap(), &cells, "{text:?}");
         }
         let unclear = rows("a;b,c\n1;2,3").unwrap_err();
         assert!(unclear.fix.unwrap().contains("--delimiter"));
         assert_eq!(rows("mail\nx@y").unwrap().len(), 2);
-    }
-
-    #[test]
-    fn a_stray_quote_does_not_swallow_the_file() {
-        let open = rows("a,b\n1,\"x\n2,y\n").unwrap_err();
-        assert!(open.why.contains("line 2"), "{open:?}");
-        let trailing = rows("a,b\n1,\"x\n2,\"y\"\n").unwrap_err();
-        assert!(trailing.why.contains("line 3"), "{trailing:?}");
     }
 
     #[test]

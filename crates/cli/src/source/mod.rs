@@ -1,12 +1,12 @@
-//! Reads input files in any common encoding, line ending and CSV delimiter.
+//! Reads input files with any common line ending and CSV delimiter.
 
 mod csv;
 mod lines;
 mod text;
 
-pub(crate) use csv::{Cell, Delimiter, Row, open as open_table};
+pub(crate) use csv::{Delimiter, open as open_table};
 pub(crate) use lines::Lines;
-pub(crate) use text::{Encoding, Text};
+pub(crate) use text::Encoding;
 
 /// An error in the input, with an optional fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
-use thalweg_model::encoding::decode;
+use thalweg_text::encoding::{INVALID, UTF_8, decode_leniently};
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -31,7 +31,7 @@ impl CredentialsFile {
         if file.limit() == 0 {
             return Err(io::Error::other("the file exceeds 1 MiB"));
         }
-        let text = decode(&bytes).map_err(|_binary| io::Error::other("not a text file"))?;
+        let (text, _) = decode_leniently(&bytes, UTF_8);
         parse(&text, &self.profile).map_err(io::Error::other)
     }
 }
@@ -60,6 +60,11 @@ fn parse(text: &str, profile: &str) -> Result<AwsCredential, String> {
         {
             let comment = [" #", " ;", "\t#", "\t;"].map(|start| value.find(start));
             let end = comment.into_iter().flatten().min().unwrap_or(value.len());
+            if value[..end].contains(INVALID) {
+                return Err(format!(
+                    "profile [{profile}] has a value that is not UTF-8 text"
+                ));
+            }
             values.insert(
                 key.trim().to_ascii_lowercase(),
                 value[..end].trim().trim_matches(['"', '\'']),

@@ -12,13 +12,12 @@ use thalweg_metadata::controller::{
     AlterConfigs, ConfigChange, ConfigOp, ConfigUpdates, Controller, ResourceUpdate,
 };
 use thalweg_metadata::record::{MetadataRecord, TopicCreated};
-use thalweg_metadata::start::encoding::decode;
-use thalweg_metadata::start::properties::{self, Entry};
 use thalweg_metadata::start::{
     ClientListener, Endpoint, Origin, Settings, client_listeners, cross_check, fluvio_listeners,
     metrics_listener,
 };
 use thalweg_model::{BrokerId, Uuid};
+use thalweg_text::properties::{self, Entry};
 
 use super::{Target, no_checksum};
 use crate::{Rng, with_memory_limit};
@@ -46,15 +45,12 @@ pub(super) const PROPERTIES: Target = Target {
     repair: no_checksum,
     take: |input| {
         // A UTF-16 code unit takes up to three bytes as UTF-8.
-        let Ok(text) = with_memory_limit(START_EXPANSION * input.len(), || decode(input)) else {
+        let limit = 3 * START_EXPANSION * input.len();
+        let Ok(entries) = with_memory_limit(limit, || properties::parse(input)) else {
             return;
         };
-        let Ok(entries) =
-            with_memory_limit(START_EXPANSION * text.len(), || properties::parse(&text))
-        else {
-            return;
-        };
-        let again = properties::parse(&to_properties(&entries)).expect("the written file parses");
+        let written = to_properties(&entries);
+        let again = properties::parse(written.as_bytes()).expect("the written file parses");
         let pairs = |entries: Vec<Entry>| -> Vec<(String, String)> {
             let pairs = entries.into_iter();
             pairs.map(|entry| (entry.key, entry.value)).collect()
@@ -263,7 +259,7 @@ fn check_startup(text: &str) {
     let (settings, problems, listeners) = with_memory_limit(START_EXPANSION * text.len(), || {
         let mut settings = Settings::with_defaults();
         // A malformed file adds no settings.
-        let _malformed = settings.add_file(Path::new("f"), file);
+        let _malformed = settings.add_file(Path::new("f"), file.as_bytes());
         drop(settings.add_environment(variables));
         for (key, value) in &options {
             settings.set(key.trim(), value.trim(), Origin::CommandLine("--override"));

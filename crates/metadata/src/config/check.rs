@@ -241,31 +241,9 @@ fn has_port(address: &str) -> bool {
 
 fn is_offset_reset(text: &str) -> bool {
     match text.to_ascii_lowercase().strip_prefix("by_duration:") {
-        Some(duration) => is_duration(duration),
+        Some(duration) => thalweg_text::duration::parse_iso(duration).is_some(),
         None => matches!(text.to_ascii_lowercase().as_str(), "latest" | "earliest"),
     }
-}
-
-/// `PnDTnHnMn.nS`, at least one part, not negative.
-fn is_duration(text: &str) -> bool {
-    let Some(parts) = text.strip_prefix('p') else {
-        return false;
-    };
-    let (days, time) = parts.split_once('t').unwrap_or((parts, ""));
-    let units = days
-        .chars()
-        .map(|c| ('d', c))
-        .chain(time.chars().map(|c| ('t', c)));
-    let mut digits = false;
-    let mut any = false;
-    for (part, c) in units {
-        match (part, c) {
-            (_, '0'..='9') | ('t', '.') => digits = true,
-            ('d', 'd') | ('t', 'h' | 'm' | 's') if digits => (digits, any) = (false, true),
-            _ => return false,
-        }
-    }
-    any && !digits
 }
 
 #[cfg(test)]

@@ -171,7 +171,7 @@ mod tests {
         // A port may be forwarded to the one that Kafka listens on.
         let mut file = Settings::with_defaults();
         let text = "advertised.listeners=PLAINTEXT://h:19092";
-        file.add_file("f".as_ref(), text).unwrap();
+        file.add_file("f".as_ref(), text.as_bytes()).unwrap();
         file.normalize();
         assert_eq!(file.given("listeners"), None);
     }

@@ -36,7 +36,6 @@ pub use resources::{ResourceSettings, resource_settings};
 pub use settings::{DATA_DEFAULT, Origin, Setting, Settings};
 pub(crate) use telemetry::AUDIT;
 pub use telemetry::{AuditRetention, OtlpSettings, TelemetrySettings, telemetry_settings};
-pub use thalweg_model::{encoding, properties};
 pub(crate) use tiered::SYSTEM as TIERED_SYSTEM;
 pub use tiered::{
     BUCKET as TIERED_BUCKET, Secret, TieredSettings, tiered_settings, tiered_warnings,

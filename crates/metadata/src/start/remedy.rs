@@ -1,5 +1,8 @@
 //! Guesses the intent behind an invalid value, for the advice at the end of an error message.
 
+use thalweg_text::duration;
+use thalweg_text::size::{self, Units};
+
 use crate::config::{ConfigKey, ConfigType};
 
 use super::settings::Origin;
@@ -99,9 +102,10 @@ fn guess_number(key: &str, value: &str) -> Option<(i64, &'static str)> {
         return Some((count, ""));
     }
 
-    let unit = unit.trim().to_ascii_lowercase();
+    let quantity = format!("{count}{}", unit.to_ascii_lowercase());
     if key.split('.').any(|word| word == "bytes") {
-        return Some((count.checked_mul(bytes(&unit)?)?, ": it is in bytes"));
+        let bytes = size::parse(&quantity, Units::Broker)?;
+        return Some((bytes.try_into().ok()?, ": it is in bytes"));
     }
 
     let (unit_ms, hint) = match key.rsplit('.').next()? {
@@ -111,7 +115,7 @@ fn guess_number(key: &str, value: &str) -> Option<(i64, &'static str)> {
         "hours" => (3_600_000, ": it is in hours"),
         _ => return None,
     };
-    let ms = count.checked_mul(milliseconds(&unit)?)?;
+    let ms = duration::parse_ms(&quantity)?;
     (ms % unit_ms == 0).then_some((ms / unit_ms, hint))
 }
 
@@ -132,34 +136,6 @@ fn parse_digits(digits: &str) -> Option<i64> {
         all.push_str(group);
     }
     all.parse().ok()
-}
-
-/// The same units as on the command line: `2MB` is 2,000,000 there.
-fn bytes(unit: &str) -> Option<i64> {
-    match unit {
-        "b" | "byte" | "bytes" => Some(1),
-        "kb" => Some(1_000),
-        "mb" => Some(1_000_000),
-        "gb" => Some(1_000_000_000),
-        "tb" => Some(1_000_000_000_000),
-        "k" | "kib" => Some(1 << 10),
-        "m" | "mib" => Some(1 << 20),
-        "g" | "gib" => Some(1 << 30),
-        "t" | "tib" => Some(1 << 40),
-        _ => None,
-    }
-}
-
-fn milliseconds(unit: &str) -> Option<i64> {
-    match unit {
-        "ms" | "milliseconds" => Some(1),
-        "s" | "sec" | "second" | "seconds" => Some(1000),
-        "m" | "min" | "minute" | "minutes" => Some(60_000),
-        "h" | "hour" | "hours" => Some(3_600_000),
-        "d" | "day" | "days" => Some(86_400_000),
-        "w" | "week" | "weeks" => Some(604_800_000),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

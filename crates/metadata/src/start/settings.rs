@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use thalweg_text::properties;
+
 use super::environment::{self, VariableKind};
 use super::own;
 use super::problem::Problem;
-use super::properties::{self, MalformedEscape};
 use super::remedy::{self, remedy, unquoted};
 use crate::config::{ConfigType, StaticConfigs, broker_keys};
 
@@ -91,9 +92,9 @@ impl Settings {
     /// Adds the entries of a properties file.
     ///
     /// # Errors
-    /// The file has a malformed escape.
-    pub fn add_file(&mut self, path: &Path, text: &str) -> Result<(), MalformedEscape> {
-        for entry in properties::parse(text)? {
+    /// An entry is no text, or has a malformed escape.
+    pub fn add_file(&mut self, path: &Path, file: &[u8]) -> Result<(), properties::Error> {
+        for entry in properties::parse(file)? {
             let origin = Origin::File(path.to_owned(), entry.line);
             // Java keeps trailing whitespace, but it is never intended in numbers and names.
             self.set(&entry.key, entry.value.trim_end(), origin);

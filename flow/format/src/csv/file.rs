@@ -1,14 +1,13 @@
 //! Reads the records of one CSV file, which may have a header row.
 
 use flow_model::{DataType, Row};
+use thalweg_text::encoding::without_mark;
 
 use super::Csv;
 use crate::{Outcome, RecordError, text_of};
 
 /// A header is looked for among this many records, because titles may precede it.
 const PREAMBLE_RECORDS_MAX: u64 = 10;
-/// Files that were joined have it in the middle.
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// Whether files start with a header row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,7 +72,7 @@ impl Csv {
     /// Takes the delimiter from the first record of a file, if no option has set one and the record
     /// names all columns only with another, or is Excel's line `sep=;`.
     pub fn adopt_delimiter(&mut self, record: &[u8]) {
-        let record = record.strip_prefix(BYTE_ORDER_MARK).unwrap_or(record);
+        let record = without_mark(record);
         let fits = |delimiter: &char| {
             if record == format!("sep={delimiter}").as_bytes() {
                 return true;
@@ -114,7 +113,7 @@ impl CsvFile {
 
     /// Passes a record whose row or error was handled before a restart. It may be a header.
     pub fn skip(&mut self, record: &[u8]) {
-        let bare = record.strip_prefix(BYTE_ORDER_MARK).unwrap_or(record);
+        let bare = without_mark(record);
         let is_like_header = self
             .layout
             .as_ref()
@@ -128,7 +127,8 @@ impl CsvFile {
     pub fn decode(&mut self, record: &[u8], rows: &mut Vec<Row>) -> Result<Outcome, RecordError> {
         let (may_be_header, is_first) = (self.may_be_at_header(), self.count == 0);
         self.count += 1;
-        let record = record.strip_prefix(BYTE_ORDER_MARK).unwrap_or(record);
+        // Files that were joined have a byte order mark in the middle.
+        let record = without_mark(record);
         if is_first && may_be_header {
             self.csv.adopt_delimiter(record);
         }

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 
 use flow_model::{DataType, Field, Need, Row, Value};
 use serde_json::Value as Json;
+use thalweg_text::encoding::without_mark;
 
 use super::compact::compact;
 use super::scan::Scanner;
@@ -74,8 +75,7 @@ fn is_json(data_type: &DataType) -> bool {
 
 /// The JSON of a record; null if it has none.
 pub fn parse_record(record: &[u8]) -> Json {
-    let text = record.strip_prefix("\u{feff}".as_bytes()).unwrap_or(record);
-    serde_json::from_slice(text).unwrap_or_default()
+    serde_json::from_slice(without_mark(record)).unwrap_or_default()
 }
 
 /// Returns JSON with the types that `json-strict` finds in a record; null if it finds none. An

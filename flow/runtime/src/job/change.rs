@@ -1,9 +1,10 @@
 //! The flags that say how a job is changed, and the progress of such a change.
 
 use clap::{Args, ValueEnum};
-use flow_model::{Zone, parse_duration_ms, time};
+use flow_model::{Zone, time};
 use flow_state::clock;
 use serde::{Deserialize, Serialize};
+use thalweg_text::duration;
 
 /// What the user allows or asks for with one `run` or `deploy`. A job applies it once.
 #[derive(Args, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,7 +86,7 @@ fn parse_time(text: &str) -> Result<i64, &'static str> {
         return Some(millis)
             .filter(|it| *it == 0 || *it >= MILLIS_MIN)
             .ok_or(EXPECTED);
-    } else if let Ok(ago) = parse_duration_ms(text) {
+    } else if let Some(ago) = duration::parse_ms(&text.to_ascii_lowercase()) {
         return Ok(clock::now_ms().saturating_sub(ago));
     }
     let (local, zone) = match text.rfind(['+', '-']).filter(|at| *at > "2026-11-22".len()) {

@@ -24,6 +24,7 @@ use crate::job::operators::Operators;
 use crate::job::takeover::Request;
 use crate::job::{Bundle, Job, bind_secrets, check_name, legal_name};
 use resolve::RESULT_TABLE;
+use thalweg_text::encoding::{self, NotText};
 
 pub use inputs::Trouble;
 pub use resolve::Purpose;
@@ -65,25 +66,16 @@ impl Script {
             bytes = std::fs::read(path).map_err(Error::file("read", path))?;
             path.display().to_string()
         };
-        let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+        let text = encoding::decode(&bytes).map_err(|NotText { line, encoding }| {
+            let name = encoding.name();
+            format!("{file}:{line}: not valid {name} text; save the file as UTF-8")
+        })?;
         // With only carriage returns as line ends, a comment would hide the rest of the script.
         let text = if text.contains('\n') {
             text
         } else {
             text.replace('\r', "\n").into()
         };
-        if is_malformed || text.contains('\0') {
-            let line = text
-                .lines()
-                .take_while(|line| !line.contains(['\u{fffd}', '\0']))
-                .count()
-                + 1;
-            return Err(format!(
-                "{file}:{line}: not valid {} text; save the file as UTF-8",
-                encoding.name()
-            )
-            .into());
-        }
         Ok(Self::new(&file, text.into_owned()).with_packages())
     }
 

@@ -6,6 +6,7 @@ use flow_model::Options;
 use flow_plan::Position;
 use sqlparser::dialect::{Dialect, SnowflakeDialect};
 use sqlparser::tokenizer::{Location, Token as Raw, Tokenizer, Whitespace};
+use thalweg_text::encoding::text_without_mark;
 
 use crate::ast::Name;
 use crate::{Result, fail};
@@ -104,7 +105,7 @@ fn position(location: Location) -> Position {
 
 /// A parser for each part between semicolons.
 pub(crate) fn statements(script: &str) -> Result<Vec<Parser>> {
-    let script = script.trim_start_matches('\u{feff}');
+    let script = text_without_mark(script);
     let masked = super::postgres::mask_path_operators(script);
     let tokens =
         Tokenizer::new(&Flink, masked.as_deref().unwrap_or(script)).tokenize_with_location();

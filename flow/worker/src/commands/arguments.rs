@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use flow_dataflow::{Inspection, Policy};
-use flow_model::parse_duration_ms;
 use flow_runtime::catalog::LiveCatalog;
 use flow_runtime::handover::TakeoverFlags;
 use flow_runtime::job::{
@@ -396,6 +395,8 @@ fn host(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// As in the options of SQL, case does not matter and a bare number counts milliseconds.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    Ok(Duration::from_millis(parse_duration_ms(text)? as u64))
+    thalweg_text::duration::parse_with_unit(&text.to_ascii_lowercase(), "ms")
+        .ok_or_else(|| format!("'{text}' is not a duration such as 500ms, 10s or 5m"))
 }

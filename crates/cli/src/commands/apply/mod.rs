@@ -98,5 +98,5 @@ fn read(path: &str) -> Result<File, String> {
         std::fs::File::open(path).and_then(|mut file| file.read_to_end(&mut bytes))
     };
     read.map_err(|cause| cause.to_string())?;
-    File::parse(&thalweg_model::encoding::decode(&bytes).map_err(|cause| cause.to_string())?)
+    File::parse(&thalweg_text::encoding::decode(&bytes).map_err(|cause| cause.to_string())?)
 }

@@ -48,11 +48,7 @@ pub(super) struct SelectionArgs {
 
 pub(super) fn rate(text: &str) -> Result<u64, &'static str> {
     let text = text.strip_suffix("/s").unwrap_or(text);
-    let bytes = text
-        .parse()
-        .ok()
-        .or_else(|| quantity::size(text)?.try_into().ok());
-    bytes.ok_or("expected bytes, such as 1000000 or 50MB")
+    quantity::size(text).ok_or("expected bytes, such as 1000000 or 50MB")
 }
 
 fn invalid(reason: String) -> Failure {

@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 
 use crate::failure::Failure;
 use crate::record::{Draft, FieldSelection, JsonReader, LinePattern, RowReader, not_utf8};
-use crate::source::{Delimiter, Encoding, InputError, Lines, Text, open_table, shortened};
+use crate::source::{Delimiter, Encoding, InputError, Lines, open_table, shortened};
 
 /// How the input is read.
 #[derive(Args, Clone, Debug)]
@@ -181,7 +181,7 @@ impl Source {
 
     /// Reads an open input to its end.
     pub(super) fn read_from(&self, input: impl Read, emit: Emit<'_>) -> Result<(), InputError> {
-        let mut lines = Lines::new(Text::open(input, self.encoding)?);
+        let mut lines = Lines::new(self.encoding.open(input)?);
         let mut line = Vec::new();
         for _ in 0..self.skip_lines {
             next_line(&mut lines, &mut line)?;
@@ -231,10 +231,10 @@ fn read_lines(
             continue;
         }
         let number = lines.number();
-        if !any_bytes && std::str::from_utf8(&line).is_err() {
+        if !any_bytes && (std::str::from_utf8(&line).is_err() || line.contains(&0)) {
             any_bytes = true;
             let note = format!(
-                "line {number} is not UTF-8 and is stored as it is; --encoding windows-1252, or another, converts it"
+                "line {number} is not UTF-8 text and is stored as it is; --encoding windows-1252, utf-16le or another converts it"
             );
             emit(InputEvent::Note(note));
         }
@@ -296,7 +296,8 @@ fn read_json(
         if line.trim_ascii().is_empty() {
             continue;
         }
-        let Ok(text) = std::str::from_utf8(&line) else {
+        let text = std::str::from_utf8(&line).ok();
+        let Some(text) = text.filter(|text| !text.contains('\0')) else {
             return Err(not_utf8(number, &line));
         };
         if std::mem::take(&mut first) && spans_lines(text) {
@@ -418,6 +419,10 @@ fn read_table(
     let Some(first) = table.next()? else {
         return Ok(());
     };
+    // UTF-16 without a byte order mark would pass for UTF-8 with a NUL after each letter.
+    if let Some(cell) = first.cells.iter().find(|cell| cell.text.contains(&0)) {
+        return Err(not_utf8(first.line, &cell.text));
+    }
 
     let (reader, mut next) = if header {
         let reader = RowReader::with_header(fields.clone(), &first)?;
@@ -456,7 +461,7 @@ mod tests {
         let source = Source {
             file: None,
             skip_lines: 0,
-            encoding: Encoding::Detect,
+            encoding: Encoding::default(),
             input_format,
         };
         let mut records = 0;

@@ -129,14 +129,9 @@ impl Submission {
             return Err(format!("it exceeds {FILE_BYTES_MAX} bytes"));
         }
 
-        let text =
-            thalweg_model::encoding::decode(&bytes).map_err(|_binary| "it is not a text file")?;
+        let text = thalweg_text::encoding::decode(&bytes).map_err(|error| error.to_string())?;
         if text.trim().is_empty() {
             return Err("it is empty".to_owned());
-        }
-        // Latin-1 is only a guess, and a wrong one would change defaults and symbols for good.
-        if !bytes.contains(&0) && str::from_utf8(&bytes).is_err() {
-            return Err("it is neither UTF-8 nor UTF-16; save it as UTF-8".to_owned());
         }
         Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
     }

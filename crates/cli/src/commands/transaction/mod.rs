@@ -15,7 +15,6 @@ use crate::clock;
 use crate::failure::Failure;
 use crate::output::FormatArgs;
 use crate::session::Session;
-use crate::time_text::parse_duration;
 use producers::ProducerState;
 
 const STATES: [&str; 7] = [
@@ -86,7 +85,7 @@ fn state(text: &str) -> Result<String, Infallible> {
 }
 
 fn duration(text: &str) -> Result<i64, &'static str> {
-    parse_duration(text).ok_or("expected a duration such as 15m")
+    thalweg_text::duration::parse_ms(text).ok_or("expected a duration such as 15m")
 }
 
 pub(crate) async fn execute(session: &mut Session, args: TransactionArgs) -> Result<(), Failure> {

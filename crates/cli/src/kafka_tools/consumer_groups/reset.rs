@@ -188,31 +188,8 @@ fn target(options: &Options) -> Result<Target, JavaException> {
 
 /// `PnDTnHnMnS` in milliseconds.
 fn duration(text: &str) -> Option<i64> {
-    let upper = text.trim().to_ascii_uppercase();
-    let rest = upper.strip_prefix('P')?;
-    let (days, times) = rest.split_once('T').unwrap_or((rest, ""));
-    let mut total: i64 = 0;
-    let mut digits = String::new();
-    for (is_time, c) in days
-        .chars()
-        .map(|c| (false, c))
-        .chain(times.chars().map(|c| (true, c)))
-    {
-        if c.is_ascii_digit() {
-            digits.push(c);
-            continue;
-        }
-        let unit = match (is_time, c) {
-            (false, 'D') => 86_400_000,
-            (true, 'H') => 3_600_000,
-            (true, 'M') => 60_000,
-            (true, 'S') => 1000,
-            _ => return None,
-        };
-        total = total.checked_add(digits.parse::<i64>().ok()?.checked_mul(unit)?)?;
-        digits.clear();
-    }
-    digits.is_empty().then_some(total)
+    let duration = thalweg_text::duration::parse_iso(text)?;
+    duration.as_millis().try_into().ok()
 }
 
 /// A partition's new offset, with an optional warning.
@@ -292,10 +269,7 @@ mod tests {
         assert_eq!(duration("PT1H30M"), Some(5_400_000));
         assert_eq!(duration("p1dt1s"), Some(86_401_000));
         for invalid in ["7d", "P7", "PT5D", "P"] {
-            assert!(
-                duration(invalid).is_none_or(|ms| invalid == "P" && ms == 0),
-                "{invalid}"
-            );
+            assert_eq!(duration(invalid), None, "{invalid}");
         }
     }
 }

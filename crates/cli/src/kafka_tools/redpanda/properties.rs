@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use thalweg_model::encoding;
+use thalweg_text::encoding;
 
 /// The node's file, unless `--config` names another.
 const NODE_FILE: &str = "/etc/redpanda/redpanda.yaml";

@@ -4,11 +4,11 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
 
-use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::Crc;
 use flow_connector_api::content::{Compression, HEAD_BYTES, binary_kind};
 use flow_format::{AvroFile, Csv, Format, Parquet, ParquetFile};
 use flow_model::{Need, Options};
+use thalweg_text::encoding::{UTF_8, decode_stream};
 
 const RECORD_BYTES_MAX: usize = 64 << 20;
 const BUFFER_BYTES: usize = 128 << 10;
@@ -137,12 +137,7 @@ impl Records {
     fn new(mut input: Box<dyn Read>, framing: &Framing) -> io::Result<Self> {
         let mut kind = None;
         if matches!(framing, Framing::Text | Framing::Csv(_)) {
-            input = Box::new(
-                DecodeReaderBytesBuilder::new()
-                    .utf8_passthru(true)
-                    .strip_bom(true)
-                    .build(input),
-            );
+            input = decode_stream(input, UTF_8)?;
             let mut head = Vec::new();
             input
                 .by_ref()

@@ -16,6 +16,7 @@ use std::path::PathBuf;
 use flow_model::{DataType, Options, Value, number};
 use flow_plan::Table;
 use flow_state::{Error, Result, allowed_paths};
+use thalweg_text::encoding::text_without_mark;
 
 pub use connector::LegacyCsvConnector;
 
@@ -87,7 +88,7 @@ impl<'a> LegacyCsv<'a> {
 
     fn rows(&self, text: &str) -> Result<Vec<Vec<Value>>, String> {
         let text = text.replace("\r\n", "\n");
-        let lines = (text.trim_start_matches('\u{feff}')).split_terminator(['\n', '\r']);
+        let lines = text_without_mark(&text).split_terminator(['\n', '\r']);
 
         let mut rows = Vec::new();
         for (line, number) in lines.zip(1..).skip(self.has_header.into()) {

@@ -8,6 +8,7 @@ use flow_model::{DataType, Field, Value};
 use flow_transforms::json::{self, Members};
 use iceberg::spec::{NestedField, NestedFieldRef};
 use serde::Deserialize;
+use thalweg_text::encoding::without_mark;
 
 use super::json::{Encoding, read_column};
 use super::registered::Decoded;
@@ -37,7 +38,7 @@ pub(super) struct TypedRow<'a> {
 
 /// The text may follow the id of a JSON Schema, or a byte order mark.
 pub(super) fn json_text(record: &[u8]) -> Option<&str> {
-    let ([0, _, _, _, _, text @ ..] | [0xef, 0xbb, 0xbf, text @ ..] | text) = record;
+    let ([0, _, _, _, _, text @ ..] | text) = without_mark(record);
     str::from_utf8(text).ok()
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
+use thalweg_text::csv;
 
 /// A value whose type is not known yet.
 pub(super) enum Cell {
@@ -33,50 +34,36 @@ pub(super) struct Fixture {
 /// A line, and what is wrong with it.
 type Fault = (usize, String);
 
-/// Returns the first field of text that ends with a line end, and the rest from its delimiter on. The
-/// field is `None` if it is NULL, which the crate `csv` cannot tell from `""`. An open quote gives nothing.
-fn field(text: &str, delimiter: char) -> Option<(Option<String>, &str)> {
-    let Some(mut rest) = text.trim_start_matches(' ').strip_prefix('"') else {
-        let (value, rest) = text.split_at(text.find([delimiter, '\n'])?);
-        return Some((
-            Some(value.trim().to_owned())
-                .filter(|it| !["", "NULL", "null", r"\N"].contains(&&**it)),
-            rest,
-        ));
-    };
-    let mut value = String::new();
-    loop {
-        let (part, after) = rest.split_once('"')?;
-        value += part;
-        let Some(more) = after.strip_prefix('"') else {
-            let (tail, rest) = after.split_at(after.find([delimiter, '\n'])?);
-            return Some((Some(value + tail.trim_end()), rest));
-        };
-        value.push('"');
-        rest = more;
+/// The fields of a row of CSV, of which NULL is `None`, and its line.
+struct Row {
+    line: usize,
+    fields: Vec<Option<String>>,
+}
+
+impl Row {
+    fn values(&self) -> impl Iterator<Item = &String> {
+        self.fields.iter().flatten()
     }
 }
 
-/// Returns the rows that are not blank, each with its line. One with an open quote has no fields.
-fn split(mut text: &str, delimiter: u8) -> Vec<(usize, Vec<Option<String>>)> {
-    let (mut rows, mut fields, mut line, mut start) = (Vec::new(), Vec::new(), 1, text);
-    while let Some((value, rest)) = field(text, delimiter.into()) {
-        fields.push(value);
-        text = &rest[1..];
-        if rest.starts_with('\n') {
-            let (row, fields) = (
-                &start[..start.len() - text.len()],
-                std::mem::take(&mut fields),
-            );
-            rows.extend(
-                row.contains(|c: char| !c.is_whitespace() && c != char::from(delimiter))
-                    .then_some((line, fields)),
-            );
-            (line, start) = (line + row.matches('\n').count(), text);
+/// Returns the rows that are not blank up to the first mistake, and that mistake.
+fn split(text: &str, delimiter: u8) -> (Vec<Row>, Option<Fault>) {
+    let field = |cell: &csv::Cell| match String::from_utf8_lossy(&cell.text) {
+        text if cell.quoted => Some(text.into_owned()),
+        text if ["", "NULL", "null", r"\N"].contains(&text.trim()) => None,
+        text => Some(text.trim().to_owned()),
+    };
+    let mut rows = Vec::new();
+    for row in csv::Reader::new(text.as_bytes(), delimiter, 1, usize::MAX) {
+        match row {
+            Ok(row) => rows.push(Row {
+                line: row.line as usize,
+                fields: row.cells.iter().map(field).collect(),
+            }),
+            Err(error) => return (rows, Some((error.line as usize, error.cause.to_string()))),
         }
     }
-    rows.extend((!text.is_empty()).then(|| (line, Vec::new())));
-    rows
+    (rows, None)
 }
 
 impl Fixture {
@@ -137,40 +124,32 @@ impl Fixture {
     }
 
     fn read_csv(&mut self, text: &str) -> Result<(), Fault> {
-        let filled = |row: &(usize, Vec<Option<String>>)| row.1.iter().flatten().count();
-        let is_remark = |row: &(usize, Vec<Option<String>>)| {
-            row.1
-                .iter()
-                .flatten()
-                .take(1)
-                .any(|it| it.starts_with("sep="))
-        };
+        let is_remark = |row: &Row| row.values().next().is_some_and(|it| it.starts_with("sep="));
+        let is_wide = |row: &Row| row.fields.len() > 1;
         // The delimiter that splits the most rows wins, and among equals the last.
         let candidates = b"|,;\t".map(|it| (it, split(text, it)));
-        let score = |it: &(u8, Vec<_>)| {
-            let mut wide =
-                it.1.iter()
-                    .filter(|row: &&(usize, Vec<_>)| row.1.len() > 1)
-                    .peekable();
-            let width = wide.peek().map(|it| it.1.len());
-            (wide.count(), width, width.is_none() && it.0 == b',')
-        };
-        let (delimiter, mut rows) = candidates.into_iter().max_by_key(score).unwrap_or_default();
-        if let Some((line, _)) = rows.last().filter(|it| it.1.is_empty()) {
-            return Err((*line, "a quote is not closed".to_owned()));
-        }
+        let best = candidates.into_iter().max_by_key(|(delimiter, (rows, _))| {
+            let mut wide = rows.iter().filter(|it| is_wide(it)).peekable();
+            let width = wide.peek().map(|it| it.fields.len());
+            (wide.count(), width, width.is_none() && *delimiter == b',')
+        });
+        let (delimiter, (mut rows, fault)) = best.unwrap_or_default();
+        fault.map_or(Ok(()), Err)?;
         // A title above the header has one field, at its start. pandas has no name for its index there.
-        let is_indexed = |row: &(usize, Vec<Option<String>>)| matches!(row.1[..], [None, Some(_)]);
+        let is_indexed = |row: &Row| matches!(row.fields[..], [None, Some(_)]);
         let header = rows
             .iter()
-            .position(|it| (filled(it) > 1 || is_indexed(it)) && !is_remark(it));
-        let header =
-            header.filter(|at| rows[*at..].iter().all(|it| it.1.len() > 1) || rows[0].1.len() > 1);
+            .position(|it| (it.values().count() > 1 || is_indexed(it)) && !is_remark(it));
+        let header = header.filter(|at| rows[*at..].iter().all(is_wide) || is_wide(&rows[0]));
         let start = header
             .or_else(|| rows.iter().position(|it| !is_remark(it)))
             .unwrap_or(0);
         let mut rows = rows.drain(start..);
-        let Some((line, header)) = rows.next() else {
+        let Some(Row {
+            line,
+            fields: header,
+        }) = rows.next()
+        else {
             return Ok(());
         };
 
@@ -197,7 +176,7 @@ impl Fixture {
             .rposition(|it| !it.is_empty())
             .map_or(0, |at| at + 1);
         let mut next_line = line + 1;
-        for (line, fields) in rows {
+        for Row { line, fields } in rows {
             // PostgreSQL writes NULL so, and people leave such lines between rows.
             if header.len() == 1 && line > next_line {
                 return Err((

@@ -1,4 +1,9 @@
-//! A parser for the Java properties format.
+//! Parses Java's properties files.
+//!
+//! The crate `java-properties` refuses files that Java reads, such as one with the comment
+//! `# C:\users` or with an escaped surrogate pair.
+
+use crate::encoding::{self, INVALID, NotText, UTF_8};
 
 /// An entry and the line it begins on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,14 +16,20 @@ pub struct Entry {
     pub value: String,
 }
 
-/// A `\u` without four hexadecimal digits: Java refuses the whole text.
+/// Why a file is refused. The messages quote no value, because it may be a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "line {line} has a \\u without four hexadecimal digits; a backslash itself is written \\\\"
-)]
-pub struct MalformedEscape {
-    /// The line on which the entry begins, counted from 1.
-    pub line: usize,
+pub enum Error {
+    /// A key or a value has bytes that are no text. A comment may have any.
+    #[error(transparent)]
+    NotText(NotText),
+    /// A `\u` lacks its digits, for which Java refuses the whole file too.
+    #[error(
+        "line {line} has a \\u without four hexadecimal digits; a backslash itself is written \\\\"
+    )]
+    MalformedEscape {
+        /// The line on which the entry begins, counted from 1.
+        line: usize,
+    },
 }
 
 /// Parses entries in order. Duplicate keys are all returned; the caller should use the last.
@@ -27,22 +38,29 @@ pub struct MalformedEscape {
 /// whitespace ends a key.
 ///
 /// # Errors
-/// A `\u` escape is malformed.
-pub fn parse(text: &str) -> Result<Vec<Entry>, MalformedEscape> {
+/// An entry is no text, or has a malformed escape.
+pub fn parse(file: &[u8]) -> Result<Vec<Entry>, Error> {
+    let (text, encoding) = encoding::decode_leniently(file, UTF_8);
     let mut entries = Vec::new();
-    let mut lines = (1..).zip(natural_lines(text));
+    let mut lines = (1..).zip(natural_lines(&text));
     while let Some((line, first)) = lines.next() {
         let mut logical = String::new();
-        let mut part = first.trim_start_matches(BLANK);
+        let (mut part_line, mut part) = (line, first.trim_start_matches(BLANK));
         // While the logical line is still empty, its continuation may be a comment or a blank line.
         while !logical.is_empty() || !(part.is_empty() || part.starts_with(['#', '!'])) {
+            if part.contains(INVALID) {
+                let line = part_line;
+                return Err(Error::NotText(NotText { line, encoding }));
+            }
             logical.push_str(part);
             if !is_continued(&logical) {
                 break;
             }
             logical.pop();
-            let Some((_, next)) = lines.next() else { break };
-            part = next.trim_start_matches(BLANK);
+            let Some((number, next)) = lines.next() else {
+                break;
+            };
+            (part_line, part) = (number, next.trim_start_matches(BLANK));
         }
         if logical.is_empty() {
             continue;
@@ -50,7 +68,7 @@ pub fn parse(text: &str) -> Result<Vec<Entry>, MalformedEscape> {
         let (key, value) = split(&logical);
         let (key, value) = unescape(key)
             .zip(unescape(value))
-            .ok_or(MalformedEscape { line })?;
+            .ok_or(Error::MalformedEscape { line })?;
         entries.push(Entry { line, key, value });
     }
 
@@ -138,7 +156,7 @@ mod tests {
     use super::*;
 
     fn pairs(text: &str) -> Vec<(String, String)> {
-        let entries = parse(text).unwrap().into_iter();
+        let entries = parse(text.as_bytes()).unwrap().into_iter();
         entries.map(|entry| (entry.key, entry.value)).collect()
     }
 
@@ -176,7 +194,7 @@ mod tests {
         ] {
             assert_eq!(pairs(text), found, "{text:?}");
         }
-        let after_a_return = parse("\r\n\ra=1").unwrap();
+        let after_a_return = parse(b"\r\n\ra=1").unwrap();
         assert_eq!(after_a_return[0].line, 3);
     }
 
@@ -207,14 +225,28 @@ mod tests {
                 ("x".to_owned(), "1".to_owned()),
             ]
         );
-        assert_eq!(parse(text).unwrap()[1].line, 6);
+        assert_eq!(parse(text.as_bytes()).unwrap()[1].line, 6);
+    }
+
+    #[test]
+    fn other_bytes_are_harmless_only_in_comments() {
+        let entries = parse(b"# f\xfcr C:\\users\n ! \0\nrack=s\xc3\xbcd\n").unwrap();
+        assert_eq!((entries.len(), &*entries[0].value), (1, "süd"));
+        for (file, line) in [
+            (&b"# \xfc\nrack=s\xfcd"[..], 2),
+            (b"a=1,\\\n  2,\\\n  # \xfc", 3),
+            (b"a\0=\x001\0", 1),
+        ] {
+            let encoding = UTF_8;
+            assert_eq!(parse(file), Err(Error::NotText(NotText { line, encoding })));
+        }
     }
 
     #[test]
     fn an_escape_without_four_digits_is_refused_as_by_java() {
         for text in ["a=\\u12", "a=\\u12g4", "\\u=1", "a=\\u+123", "a=\\u"] {
-            let found = parse(&format!("x=1\n{text}\ny=2\n"));
-            assert_eq!(found, Err(MalformedEscape { line: 2 }), "{text}");
+            let found = parse(format!("x=1\n{text}\ny=2\n").as_bytes());
+            assert_eq!(found, Err(Error::MalformedEscape { line: 2 }), "{text}");
         }
         assert_eq!(pairs("a=\\\\u12"), [("a".to_owned(), "\\u12".to_owned())]);
     }
