@@ -1,10 +1,8 @@
 #!/usr/bin/env bash
-# Lets an earlier worker start a job of each connector, kills it in mid-stream, and checks that this worker continues with exact results.
-#   scripts/test-job-upgrade.sh 0.3.0|0.4.0|0.5.0
-# It builds the earlier worker unless FLOW_PREVIOUS_BIN is set.
+# Lets the previous release's worker start a job of each connector, kills it in mid-stream, and checks that this worker continues with exact results.
+# It builds that worker unless FLOW_PREVIOUS_BIN is set.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-release=${1:-}
 
 tests=(
     recovery::group_by_is_exact_after_kill_9
@@ -17,38 +15,20 @@ tests=(
     connectors::messaging::mqtt_messages_reach_postgres_at_least_once_and_rows_match_the_topic
     connectors::messaging::nats_subjects_are_read_and_streams_exactly_once
     connectors::s3::records_go_to_s3_and_back_exactly_once
+    connectors::cdc_tables::mysql::snapshots_are_exact_with_gtids
+    connectors::cdc_tables::postgres::snapshots_are_exact
+    connectors::histories::mysql_is_copied_in_the_same_way
+    connectors::jdbc_mysql::mysql_is_read_and_written
+    connectors::s3_tables::rows_go_to_files_and_back_exactly_once_through_kills
+    connectors::search::opensearch_gets_the_right_documents
+    iceberg::sink::kills::tables_equal_those_of_an_undisturbed_run
+    iceberg::sql_sink::appends_and_upserts_are_exactly_once_under_kills
+    iceberg::sql_source::a_stream_resumes_and_stops_rather_than_miss_rows
 )
-case "$release" in
-    0.3.0) features=(--no-default-features) ;;
-    0.4.0 | 0.5.0)
-        features=()
-        tests+=(
-            connectors::cdc_tables::mysql::snapshots_are_exact_with_gtids
-            connectors::cdc_tables::postgres::snapshots_are_exact
-            connectors::histories::mysql_is_copied_in_the_same_way
-            connectors::jdbc_mysql::mysql_is_read_and_written
-            connectors::s3_tables::rows_go_to_files_and_back_exactly_once_through_kills
-            connectors::search::opensearch_gets_the_right_documents
-            iceberg::sink::kills::tables_equal_those_of_an_undisturbed_run
-            iceberg::sql_sink::appends_and_upserts_are_exactly_once_under_kills
-            iceberg::sql_source::a_stream_resumes_and_stops_rather_than_miss_rows
-        )
-        ;;
-    *)
-        echo "usage: $0 0.3.0|0.4.0|0.5.0" >&2
-        exit 2
-        ;;
-esac
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-previous=$(realpath -m "${FLOW_PREVIOUS_BIN:-${XDG_CACHE_HOME:-$HOME/.cache}/thalweg/upgrade/$release/thalweg-flow}")
-if [ -z "${FLOW_PREVIOUS_BIN:-}" ] && [ ! -x "$previous" ]; then
-    commit=$(sed -n "s/^| $release | .\([0-9a-f]\{7,\}\). |.*/\1/p" docs/reference/upgrade-notes.md)
-    git archive "$commit" | tar -x -C "$work"
-    CARGO_TARGET_DIR=$work/target "$work/scripts/flow.sh" cargo build --locked --package flow-worker "${features[@]}"
-    install -D "$work/target/debug/thalweg-flow" "$previous"
-fi
+previous=$(realpath "${FLOW_PREVIOUS_BIN:-$(scripts/previous-release.sh thalweg-flow)}")
 
 FLOW_PREVIOUS_BIN=$previous scripts/flow.sh test --test process -- --exact "${tests[@]}" | tee "$work/output"
 grep -q " ${#tests[@]} passed" "$work/output" || {

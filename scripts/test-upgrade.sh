@@ -1,18 +1,12 @@
 #!/usr/bin/env bash
-# Upgrades three nodes from an earlier release one by one, with TLS and ACLs, while a Java client writes and copies in transactions.
+# Upgrades three nodes from the previous release one by one, with TLS and ACLs, while a Java client writes and copies in transactions.
 # No write may fail or be lost. Everything listens on loopback.
-# 0.4.0 must then refuse the write cache of a killed node, and serve its records once the node was stopped cleanly.
-#   scripts/test-upgrade.sh [0.2.0|0.3.0|0.4.0|0.5.0]    the default is 0.2.0
 # It builds the old binary unless THALWEG_OLD_BIN is set, and the new one unless THALWEG_BIN is.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 checkout="$PWD"
-release=${1:-0.2.0}
-commit=$(sed -n "s/^| $release | .\([0-9a-f]\{7,\}\). |.*/\1/p" docs/reference/upgrade-notes.md)
-[ -n "$commit" ] || { echo "The table of releases in docs/reference/upgrade-notes.md has no commit for $release." >&2; exit 1; }
 
 scripts/setup.sh upgrade
-cache="${XDG_CACHE_HOME:-$HOME/.cache}/thalweg/upgrade"
 work="$(mktemp -d)"
 finish() {
     [ $? -eq 0 ] || tail -n 30 "$work"/*.log >&2 || true
@@ -22,12 +16,7 @@ finish() {
 }
 trap finish EXIT
 
-old="$(realpath -m "${THALWEG_OLD_BIN:-$cache/$release/thalweg}")"
-if [ -z "${THALWEG_OLD_BIN:-}" ] && [ ! -x "$old" ]; then
-    git archive --prefix=source/ "$commit" | tar -x -C "$work"
-    (cd "$work/source" && CARGO_TARGET_DIR="$work/target" cargo build --workspace --bin thalweg)
-    install -D "$work/target/debug/thalweg" "$old"
-fi
+old="$(realpath "${THALWEG_OLD_BIN:-$(scripts/previous-release.sh thalweg)}")"
 [ -n "${THALWEG_BIN:-}" ] || cargo build --workspace --bin thalweg
 new="$(realpath "${THALWEG_BIN:-${CARGO_TARGET_DIR:-target}/debug/thalweg}")"
 mvn --quiet --batch-mode --file compat-tests/clients/java-4/pom.xml dependency:build-classpath -Dmdep.outputFile="$work/class-path"
@@ -98,27 +87,3 @@ done
 exec 3>&-
 wait "$load"
 tail -n 1 load.log
-
-[ "$release" = 0.4.0 ] || exit 0
-admin topic create cached --partitions 3 --replicas 3 -c write.caching=true
-for first in 1 1001 2001; do
-    seq "$first" $((first + 999)) | admin produce cached
-    sleep 1
-done
-kill -9 "${nodes[@]}"
-wait
-for node in 0 1 2; do
-    start "$node" "$old"
-    timeout 30 tail --pid "${nodes[node]}" -f /dev/null
-    tail -n 3 "node-$node.log" | grep -q 'written by a later release'
-done
-for node in 0 1 2; do start "$node" "$new"; done
-await_health
-for node in 0 1 2; do
-    kill "${nodes[node]}"
-    wait "${nodes[node]}"
-    start "$node" "$old"
-    await_health
-done
-diff <(timeout 60 "$new" consume cached --from-beginning -n 3000 --command-config node.properties | sort -n) <(seq 3000)
-echo "all nodes are downgraded"

@@ -4,9 +4,7 @@
 #   test.sh --changed   the rest of CI: lints, process tests, Apache Kafka, and the suites and costly tests that the change touches
 #   test.sh --long      the tests and steps that CI may leave out; it resumes until the source changes
 #   test.sh --full      all of these, the campaigns and the upgrades
-#   test.sh STEP…       the named steps of `cargo xtask check`
-#   test.sh --basic     the tests of both programs that need only packages of Debian and PyPI
-#   test.sh --peers     the broker's process tests, the other servers, real clients, and lints
+#   test.sh STEP…       the named steps of `cargo xtask check`; `quick flow-tests` need only packages of Debian and PyPI
 set -euo pipefail
 cd "$(dirname "$0")/.."
 if [[ "$*" =~ ^(-h|--help)$ ]]; then

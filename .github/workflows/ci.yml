@@ -27,7 +27,7 @@ jobs:
             command: .ci/run && .ci/run --long
           # The servers and clients of the second tier have been tried only on x86-64.
           - runner: ubuntu-24.04-arm
-            command: scripts/test.sh --basic
+            command: scripts/test.sh quick flow-tests
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 300
     container:

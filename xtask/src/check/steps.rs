@@ -90,8 +90,8 @@ pub(super) const STEPS: &[Step] = {
         step(Full, "campaigns", "ci debezium flink-cdc", |run| campaigns::run(&run.log)),
         step(Full, "browser", CLIENTS, |_| script("scripts/console.sh test")),
         step(Full, "s3", CLIENTS, |_| script("scripts/test-s3.sh")),
-        step(Full, "upgrade", CLIENTS, |_| each("scripts/test-upgrade.sh", "0.2.0 0.3.0 0.4.0 0.5.0")),
-        step(Full, "job-upgrade", CLIENTS, |_| each("scripts/test-job-upgrade.sh", "0.3.0 0.4.0 0.5.0")),
+        step(Full, "upgrade", CLIENTS, |_| script("scripts/test-upgrade.sh")),
+        step(Full, "job-upgrade", CLIENTS, |_| script("scripts/test-job-upgrade.sh")),
         step(Full, "link", CLIENTS, |_| script("scripts/test-link.sh")),
         step(Full, "link-failures", CLIENTS, |_| script("scripts/test-link-failures.sh")),
         step(Full, "zookeeper", "test kerberos nextest zookeeper", |run| pool::run(run, |it| it.group == Group::Full("zookeeper"))),
@@ -120,32 +120,9 @@ pub(super) const SELECTED: [(&str, Selects); 3] = [
     ("features", lints::features_changed),
 ];
 
-/// Names that stand for several steps.
-const ALIASES: &[(&str, &str)] = &[
-    ("--basic", "quick flow-tests"),
-    (
-        "--peers",
-        "format tidy clippy codegen documents console python workflows answers import clients
-        features bank process flow-peers",
-    ),
-    ("tests", "quick process"),
-    (
-        "flow",
-        "format quick clippy features python flow-tests flow-peers",
-    ),
-    ("flow-lints", "format clippy features python"),
-    ("shared-build", "tidy"),
-];
-
 /// Runs a script on the broker of this checkout.
 fn script(line: &str) -> Result<()> {
     cargo::run(cargo::script(line).env("THALWEG_BIN", cargo::binary("thalweg")?))
-}
-
-fn each(path: &str, releases: &str) -> Result<()> {
-    releases
-        .split(' ')
-        .try_for_each(|release| script(&format!("{path} {release}")))
 }
 
 fn edge_tests(run: &Run) -> Result<()> {
@@ -170,11 +147,11 @@ pub(super) fn select(args: &[String]) -> Result<(Mode, Vec<&'static Step>)> {
 }
 
 fn by_name(names: &[&str]) -> Result<Vec<&'static Step>> {
-    let mut selected = Vec::new();
-    for name in names.iter().filter(|name| **name != "--full") {
-        let alias = ALIASES.iter().find(|(alias, _)| alias == name);
-        selected.extend(alias.map_or(*name, |(_, steps)| steps).split_whitespace());
-    }
+    let selected: Vec<&str> = names
+        .iter()
+        .copied()
+        .filter(|name| *name != "--full")
+        .collect();
     let known: Vec<&str> = STEPS.iter().map(|step| step.name).collect();
     if let Some(name) = selected.iter().find(|name| !known.contains(name)) {
         bail!(
@@ -208,12 +185,12 @@ mod tests {
     }
 
     #[test]
-    fn steps_are_selected_by_name_and_by_group() {
-        assert_eq!(names("tests tidy").unwrap(), ["tidy", "quick", "process"]);
+    fn steps_are_selected_by_name() {
+        assert_eq!(
+            names("process quick tidy").unwrap(),
+            ["tidy", "quick", "process"]
+        );
         assert_eq!(names("--full s3").unwrap(), ["s3"]);
         assert!(names("--long tidy").is_err());
-        for (alias, _) in ALIASES {
-            assert!(!names(alias).unwrap().is_empty());
-        }
     }
 }

@@ -122,7 +122,7 @@ const SUITES: &[Suite] = &[
 const COVERED: &str =
     "README.md CHANGELOG.md CONTRIBUTING.md docs/ .github/ console/ deploy/ docker/
     .ci/ .config/build-limits.txt .config/costly-tests.txt xtask/src/ xtask/bench-load/ compat-tests/
-    scripts/demo scripts/install.sh scripts/measure- scripts/test
+    scripts/demo scripts/install.sh scripts/measure- scripts/previous-release.sh scripts/test
     broker/ consensus/ log/ smartmodule-host/ crates/api/ crates/cli/ crates/cluster/ crates/compat/
     crates/coordinator/ crates/fuzz/ crates/kerberos/ crates/link/ crates/metadata/ crates/planner/
     crates/replica/ crates/shared-features/ crates/sim/ crates/tiering/ crates/wire-json/

@@ -128,7 +128,7 @@ impl Child {
             }
         }
 
-        // A worker of an earlier release ignores the variable, but would refuse the flag.
+        // Unlike the flag, the variable leaves a choice of the user in force.
         if std::env::var_os(POSTGRES_WRITES).is_none() {
             command.env(POSTGRES_WRITES, "on");
         }
