@@ -26,6 +26,7 @@ that reads a Kafka tool's output, run its emulation, as in `thalweg kafka-topics
 - **Output:** `-o` selects `table`, `plain` or `json`. The exit code is 1 for a failure, and 2 for invalid arguments.
 - **Confirmation:** destructive commands ask on a terminal, unless `--yes` is given. Most do not ask in scripts.
 - **Times** are `2026-11-22T10:30:00Z`, seconds or milliseconds since 1970, or an age such as `7d` or `1h30m`.
+- **Sizes** count in powers of 1,000 with `KB`, `MB`, `GB` and `TB`, and in powers of 1,024 with `KiB` or `k` and the like.
 
 ## Connection profiles
 
@@ -42,7 +43,8 @@ below `min.insync.replicas` or in too few racks. It covers what the principal ma
 
 `produce` reads a value from each line. `--key-separator` splits off a key. With `--json` or `--csv`, `--key-field` names the key, and a CSV row becomes
 a JSON object of strings. An object with a `value` field is a record with `key`, `value`, `headers` and `timestamp`, unless you add `--whole`. An invalid
-line stops the command, and the records before it are stored. Encodings other than UTF-8 and UTF-16 need `--encoding`.
+line stops the command, and the records before it are stored. Text is UTF-8, unless its byte order mark or `--encoding` says otherwise.
+Without `--json` and `--csv`, a line may have any bytes.
 
 `consume -o json` prints any record in that form, with binary data in `key_base64` and `value_base64`. With `-o csv`, `--spreadsheet-safe` puts an
 apostrophe before text that a spreadsheet would run as a formula.

@@ -30,7 +30,8 @@ In order of increasing precedence, they come from a properties file (`-f`),
 environment variables (`KAFKA_LISTENERS` for `listeners`; `_` stands for `.`, `__` for `_`, `___` for `-`), `--override KEY=VALUE`, and dynamic configs.
 A setting without effect is still validated, stored and returned by DescribeConfigs. An invalid value or an unsupported security setting stops the start.
 
-As in Java, a comment in a properties file needs its own line, and quotation marks are part of the value.
+As in Java, a comment in a properties file needs its own line, and quotation marks are part of the value. Properties and JAAS files are UTF-8,
+or UTF-16 with a byte order mark. Other bytes are harmless in a comment, and are refused in a value.
 
 ## Listeners
 
