@@ -22,6 +22,7 @@ mod logging;
 mod memory;
 mod metrics;
 mod net;
+mod old_data;
 mod partition;
 mod peers;
 mod random;

@@ -22,7 +22,7 @@ impl Group {
     /// Abandons the entries that all other voters are known to lack, if `damaged` is among them and
     /// none of them can have been committed. Returns whether it did.
     pub fn abandon_tail(&mut self, damaged: LogIndex) -> bool {
-        let (raft, members) = (&self.node.raft, self.membership());
+        let (raft, members) = (&self.node.raft, self.members().clone());
         // The voters before a change that is in progress may have committed without the others.
         if raft.state != StateRole::Leader || !members.voters_outgoing.is_empty() {
             return false;

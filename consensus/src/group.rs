@@ -305,20 +305,10 @@ impl Group {
         Term(self.node.raft.raft_log.term(index.0).unwrap_or_default())
     }
 
-    pub fn has(&self, index: LogIndex, term: Term) -> bool {
-        self.has_entry(index, term)
-    }
-
-    /// The lowest match index of the recently active followers; `None` if there are none or this
-    /// replica does not lead.
-    #[must_use]
-    pub fn min_active_match(&self) -> Option<LogIndex> {
-        self.min_live_match(|_| true)
-    }
-
-    /// As [`Self::min_active_match`], among the followers for which `is_live` holds. Only ticks end
-    /// a follower's activity, and a quiet group gets few.
-    pub fn min_live_match(&self, is_live: impl Fn(ReplicaId) -> bool) -> Option<LogIndex> {
+    /// The lowest match index of the recently active followers for which `is_live` holds; `None` if
+    /// there are none or this replica does not lead. Activity alone would not do, because only ticks
+    /// end it, and a quiet group gets few.
+    pub fn min_active_match(&self, is_live: impl Fn(ReplicaId) -> bool) -> Option<LogIndex> {
         if self.node.raft.state != StateRole::Leader {
             return None;
         }
@@ -336,12 +326,6 @@ impl Group {
     }
 
     /// The members.
-    #[must_use]
-    pub fn membership(&self) -> Membership {
-        self.members.clone()
-    }
-
-    /// As [`Self::membership`], without a copy.
     #[must_use]
     pub fn members(&self) -> &Membership {
         &self.members
@@ -602,10 +586,6 @@ impl Group {
         if index > LogIndex(0) && index >= self.known_from() {
             self.node.mut_store().set_snapshot(&snapshot);
         }
-    }
-
-    pub fn offer(&mut self, (index, term): (LogIndex, Term), data: Bytes) {
-        self.offer_snapshot((index, term), data);
     }
 
     /// Collects the group's output, which may be empty.

@@ -112,10 +112,6 @@ impl Group {
         }
     }
 
-    pub fn hand_over(&mut self, to: ReplicaId) {
-        self.transfer_leadership(to);
-    }
-
     /// Whether a leadership transfer from this replica is in progress.
     #[must_use]
     pub fn is_transferring_leadership(&self) -> bool {

@@ -161,7 +161,7 @@ impl Group {
     /// the removed members.
     #[must_use]
     pub fn settled_voters(&self, observers: &[ReplicaId]) -> Option<Vec<ReplicaId>> {
-        let current = self.membership();
+        let current = self.members().clone();
         let is_new = |learner: &ReplicaId| !observers.contains(learner);
         let is_changing = self.may_be_changing()
             || !current.voters_outgoing.is_empty()
@@ -185,10 +185,6 @@ impl Group {
         }
         let progress = self.node.raft.prs().get(replica.0);
         progress.is_some_and(|progress| progress.committed_index >= self.membership_index.0)
-    }
-
-    pub fn is_told(&self, replica: ReplicaId) -> bool {
-        self.knows_membership(replica)
     }
 
     /// Whether a follower has nearly all of the leader's entries.

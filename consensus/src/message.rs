@@ -89,10 +89,6 @@ impl Message {
         (LogIndex(self.0.index), Term(self.0.log_term))
     }
 
-    pub fn before(&self) -> (LogIndex, Term) {
-        self.prev_entry()
-    }
-
     /// The entries it carries.
     pub fn entries(&self) -> impl Iterator<Item = Entry> + '_ {
         self.0.entries.iter().map(Entry::from_raft)

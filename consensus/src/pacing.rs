@@ -12,7 +12,7 @@ use thalweg_model::{LogIndex, ReplicaId, Term};
 use crate::{Group, Message};
 
 /// A follower that takes the commit index from a notice of quiescence puts this into the rejection
-/// hint of its acknowledgements. Release 0.4.0 leaves that field 0 there, and does not read it.
+/// hint of its acknowledgements, which Raft does not read. One whose topic is not known yet leaves it 0.
 const TAKES_COMMIT_FROM_NOTICE: u64 = 1;
 
 /// Marks a heartbeat that stands for such a notice. Raft copies it into the response.

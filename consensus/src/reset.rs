@@ -71,7 +71,7 @@ impl Group {
             self.apply_step(&ConfChangeV2::default());
         }
         let mut state = self.apply_step(&adding(voter));
-        let members = self.membership();
+        let members = self.members().clone();
         for other in members.voters.into_iter().chain(members.learners) {
             if other != voter {
                 let removal = MembershipChange {

@@ -164,7 +164,7 @@ impl Group {
         if self.is_resetting {
             self.propose_reset();
         } else if !self.is_alone() {
-            let mut learners = self.membership().voters;
+            let mut learners = self.members().voters.clone();
             learners.retain(|&voter| voter != self.config.replica);
             let demotion = MembershipChange {
                 learners,

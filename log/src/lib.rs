@@ -15,6 +15,7 @@ mod index;
 pub mod journal;
 pub mod limits;
 pub mod manifest;
+mod old_data;
 pub mod partition;
 mod partition_files;
 pub mod producers;

@@ -60,10 +60,6 @@ impl Step {
         }
     }
 
-    pub fn remembers(&self) -> bool {
-        self.is_stateful()
-    }
-
     /// The look-back that it needs before it resumes on a log.
     pub(crate) fn required_look_back(&self) -> Option<LookBack> {
         match self {
@@ -123,10 +119,6 @@ impl Chain {
     #[must_use]
     pub fn is_stateful(&self) -> bool {
         self.steps.iter().any(Step::is_stateful)
-    }
-
-    pub fn remembers(&self) -> bool {
-        self.is_stateful()
     }
 
     /// The highest [`Module::penalty_points`] among its steps.

@@ -125,10 +125,6 @@ impl Session {
         wanted.reduce(LookBack::union)
     }
 
-    pub fn wants(&self) -> Option<LookBack> {
-        self.required_look_back()
-    }
-
     /// Feeds the newest existing records to the chain, in one call or several. The first call
     /// resets all state, except state loaded by [`Self::restore`].
     ///

@@ -30,8 +30,9 @@ use crate::fluvio;
 use crate::http;
 use crate::lifecycle::Phase;
 use crate::limits::COLD_READERS_MAX;
+use crate::old_data::predates_class_check;
 use crate::scheduler::turns::take_turns;
-use crate::storage::data_dir::{DataDir, predates_class_check, refuse_foreign};
+use crate::storage::data_dir::{DataDir, refuse_foreign};
 use crate::storage::privileges::drop_privileges;
 use crate::task::spawn_urgent;
 

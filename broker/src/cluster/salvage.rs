@@ -145,7 +145,7 @@ impl Cluster {
         let nodes: Vec<_> = nodes.filter(|&node| node != self.broker).collect();
         let (sender, mut requests) = mpsc::channel(1);
         let running = spawn_blocking(move || {
-            job.perform_with(&nodes, &|node, wanted| {
+            job.perform(&nodes, &|node, wanted| {
                 let (reply, response) = oneshot::channel();
                 // If this fails, so does the wait for the response.
                 let _stopping = sender.blocking_send((node, wanted.clone(), reply));

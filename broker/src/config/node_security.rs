@@ -58,9 +58,8 @@ pub(super) fn load(
 
 /// The controller listener's security for admin clients; `None` if it serves none.
 ///
-/// With TLS, only a controller-only node serves them. On other nodes, peers of earlier releases
-/// could not be distinguished from clients, and an upgrade would open a listener that required
-/// certificates.
+/// With TLS, only a controller-only node serves them. On other nodes, that would open a listener
+/// whose users expect it to require certificates.
 pub(super) fn for_clients(
     settings: &Settings,
     quorum: &QuorumSettings,

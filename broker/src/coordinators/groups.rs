@@ -87,7 +87,7 @@ impl Kind for GroupShard {
     }
 
     fn on_tick(&mut self, now: Now, expiry: Timestamp) -> Effects {
-        self.on_tick_expiring(now, expiry)
+        self.on_tick(now, expiry)
     }
 
     fn unload(self, now: Now) -> Effects {

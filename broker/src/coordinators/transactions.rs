@@ -70,7 +70,7 @@ impl Kind for TransactionShard {
     }
 
     fn on_tick(&mut self, now: Now, expiry: Timestamp) -> TransactionEffects {
-        self.on_tick_expiring(now, expiry)
+        self.on_tick(now, expiry)
     }
 
     fn unload(self, now: Now) -> TransactionEffects {

@@ -40,7 +40,7 @@ pub(super) async fn retain(partitions: &Partitions, now: Now) {
     let all: Vec<_> =
         partitions.with_shard(|shard| shard.partitions().map(|(group, _)| group).collect());
     for group in all {
-        partitions.with_shard(|shard| shard.retain_some(&[group], now));
+        partitions.with_shard(|shard| shard.retain(&[group], now));
         partitions.run_effects();
         pause().await;
     }
@@ -65,11 +65,6 @@ pub(crate) async fn final_checkpoint(partitions: &Rc<Partitions>) -> bool {
     }
     partitions.with_shard(Shard::end_preallocation);
     checkpoint_removals(partitions).await;
-    if partitions.with_shard(|shard| shard.has_cache_mark()) {
-        tracing::info!(
-            "the write cache may still be needed, so releases before 0.5.0 refuse this directory"
-        );
-    }
     !partitions.with_shard(|shard| shard.has_unsynced_cache())
 }
 

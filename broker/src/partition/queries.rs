@@ -12,7 +12,7 @@ use thalweg_log::{AbortedTxn, GroupId};
 use thalweg_model::{LeaderEpoch, Now, Offset, ProducerId, ReplicaId, Tick};
 use thalweg_replica::{
     AccessError, CompactionStatus, CompactionTotals, FoundOffset, Gauges, Isolation, LogVersion,
-    Marks, OffsetTarget, PartitionSpec, Progress, Read, ReadRequest, ReplicaGauges, TierStatus,
+    Marks, OffsetTarget, Progress, Read, ReadRequest, ReplicaGauges, TierStatus,
 };
 
 use super::Partitions;
@@ -168,15 +168,6 @@ impl Partitions {
     /// The partitions that use tiered storage.
     pub(crate) fn tiered(&self) -> BTreeSet<GroupId> {
         self.with_shard(|shard| shard.tiered().collect())
-    }
-
-    /// The first local partition that matches.
-    pub(crate) fn find(&self, matches: impl Fn(&PartitionSpec) -> bool) -> Option<GroupId> {
-        self.with_shard(|shard| {
-            shard
-                .partitions()
-                .find_map(|(group, spec)| matches(spec).then_some(group))
-        })
     }
 
     /// The ISR of a partition that this node leads, the leader included.

@@ -119,7 +119,7 @@ async fn handle_io_completions(
                     shard.flush(partitions.clock.now());
                 }
                 IoCompletion::Ranges(written) => {
-                    shard.ranges_written_at(written, partitions.clock.now());
+                    shard.ranges_written(written, partitions.clock.now());
                 }
                 IoCompletion::Checkpoint(result, elapsed) => {
                     partitions.metrics.journal.checkpointed(elapsed);
@@ -168,7 +168,7 @@ impl Partitions {
     /// Runs the shard's pending effects.
     pub(super) fn run_effects(&self) {
         let spare = self.spare_effects.take();
-        let mut effects = self.with_shard(|shard| shard.exchange_effects(spare));
+        let mut effects = self.with_shard(|shard| shard.take_effects(spare));
         for effect in effects.drain(..) {
             self.run_effect(effect);
         }

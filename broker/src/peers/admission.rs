@@ -30,9 +30,18 @@ pub(super) type Authorizer = Rc<dyn Fn(BrokerId, &Remote, Claim) -> Result<(), S
 /// The process that connected as a node.
 #[derive(Debug)]
 pub(super) struct ConnectedProcess {
-    incarnation: Uuid,
+    pub(super) incarnation: Uuid,
     announced: Addresses,
     connections: Rc<Connections>,
+}
+
+impl ConnectedProcess {
+    /// Ends its connections.
+    pub(super) fn close(&self) {
+        for class in ConnectionClass::ALL {
+            self.connections.replaced(class).notify_waiters();
+        }
+    }
 }
 
 /// The connections of one process.
@@ -133,7 +142,6 @@ impl Peers {
     pub(super) fn admit(
         &self,
         hello: &Hello,
-        announced: Addresses,
         remote: Option<&Remote>,
     ) -> Result<ConnectionGuard, String> {
         let (own, caller) = (self.identity(), &hello.identity);
@@ -152,8 +160,8 @@ impl Peers {
         }
         own.is_peer_of(caller)
             .map_err(|reason| reason.to_string())?;
-        self.refuse_copy(caller, &announced)?;
-        Ok(self.register(caller, announced, class))
+        self.refuse_copy(caller, &hello.addresses)?;
+        Ok(self.register(caller, hello.addresses.clone(), class))
     }
 
     /// The process at a node's address is that node. While this node has no connection there, it
@@ -212,11 +220,7 @@ impl Peers {
         let mut connections = Rc::<Connections>::default();
         match connected.remove(&caller.node) {
             Some(same) if same.incarnation == incarnation => connections = same.connections,
-            Some(other) => {
-                for class in ConnectionClass::ALL {
-                    other.connections.replaced(class).notify_waiters();
-                }
-            }
+            Some(other) => other.close(),
             None => {}
         }
 

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-pub(super) use thalweg_cluster::peer::Offer;
-use thalweg_cluster::peer::{self, Addresses, HELLO_BYTES_MAX, Hello, Identity, MAGIC, Purpose};
+use thalweg_cluster::peer::{self, HELLO_BYTES_MAX, Hello, MAGIC};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -36,25 +35,18 @@ impl HelloError {
 /// Sends this node's hello. `refusal` is empty unless it rejects the connection.
 pub(super) async fn send(
     stream: &mut (impl AsyncWrite + Unpin),
-    identity: &Identity,
-    purpose: Purpose,
+    hello: &Hello,
     refusal: &str,
-    addresses: &Addresses,
-    offer: Offer,
 ) -> Result<(), HelloError> {
-    let identity = identity.clone();
-    let bytes = Hello { identity, purpose }.encode_with_offer(refusal, addresses, offer);
-    stream.write_all(&bytes).await?;
+    stream.write_all(&hello.encode(refusal)).await?;
     Ok(stream.flush().await?)
 }
 
 /// Receives the other side's hello.
-pub(super) async fn receive(
-    stream: &mut (impl AsyncRead + Unpin),
-) -> Result<(Hello, Addresses, Offer), HelloError> {
+pub(super) async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> Result<Hello, HelloError> {
     let received = timeout(PEER_HELLO_TIME_MAX, read(stream)).await;
     let bytes = received.map_err(|_elapsed| HelloError::TimedOut(PEER_HELLO_TIME_MAX))??;
-    Ok(Hello::decode_with_offer(&bytes)?)
+    Ok(Hello::decode(&bytes)?)
 }
 
 async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Vec<u8>, HelloError> {

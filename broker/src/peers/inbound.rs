@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use thalweg_cluster::peer::{Addresses, FrameContent, Hello, Incoming, Outgoing, Purpose};
+use thalweg_cluster::peer::{FrameContent, Hello, Incoming, Outgoing, Purpose};
 use thalweg_model::Uuid;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
@@ -117,18 +117,23 @@ async fn handshake(
     port: Port,
 ) -> Result<(Box<dyn ByteStream>, Hello, ConnectionGuard), HelloError> {
     let (mut stream, remote) = peers.transport.accept(stream, address).await?;
-    let (hello, announced, offer) = hello::receive(&mut stream).await?;
+    let hello = hello::receive(&mut stream).await?;
 
     let mut own = peers.identity();
     // The usual refusals name the cluster's ids.
-    let admitted = if port == Port::Client && own.is_peer_of(&hello.identity).is_err() {
+    let mut admitted = if port == Port::Client && own.is_peer_of(&hello.identity).is_err() {
         Err(format!(
             "node {} is broker-only, and accepts only members of its cluster",
             own.node
         ))
     } else {
-        peers.admit(&hello, announced, remote.as_ref())
+        peers.admit(&hello, remote.as_ref())
     };
+    if admitted.is_ok()
+        && let Err(too_old) = peers.check_caller(&hello).await
+    {
+        admitted = Err(too_old.to_string());
+    }
 
     // A refused caller does not learn the ids with which it could pass for a member.
     if admitted.is_err() {
@@ -136,19 +141,15 @@ async fn handshake(
     }
 
     let refusal = admitted.as_ref().err().map_or("", String::as_str);
-    hello::send(
-        &mut stream,
-        &own,
-        hello.purpose,
-        refusal,
-        &Addresses::default(),
-        peers.transport.offer(),
-    )
-    .await?;
+    let own = Hello {
+        starts_tls: peers.transport.offers_tls(),
+        ..Hello::new(own, hello.purpose)
+    };
+    hello::send(&mut stream, &own, refusal).await?;
     let guard = admitted.map_err(HelloError::refused)?;
     let stream = peers
         .transport
-        .start_tls(Side::Accepts, address, stream, offer);
+        .start_tls(Side::Accepts, address, stream, hello.starts_tls);
     Ok((stream.await?, hello, guard))
 }
 

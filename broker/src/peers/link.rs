@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_cluster::peer::{ConnectionClass, Outgoing, Purpose, ReplicaFrame, Subject};
+use thalweg_cluster::peer::{ConnectionClass, Hello, Outgoing, Purpose, ReplicaFrame, Subject};
 use thalweg_model::backoff::Backoff;
 use thalweg_model::{BrokerId, Uuid};
 use tokio::sync::{Notify, oneshot};
@@ -263,20 +263,15 @@ impl Link {
         };
 
         authorize(Claim::Listens)?;
-        let announced = running()?.announced();
-        let own = running()?.identity();
-        hello::send(
-            &mut stream,
-            &own,
-            Purpose::Lane(class),
-            "",
-            &announced,
-            transport.offer(),
-        )
-        .await?;
-        let (hello, _, offer) = hello::receive(&mut stream).await?;
-        let remote_identity = hello.identity;
-        if let Err(mismatch) = own.is_peer_of(&remote_identity) {
+        let own = Hello {
+            addresses: running()?.announced(),
+            starts_tls: transport.offers_tls(),
+            ..Hello::new(running()?.identity(), Purpose::Lane(class))
+        };
+        hello::send(&mut stream, &own, "").await?;
+        let hello = hello::receive(&mut stream).await?;
+        let remote_identity = &hello.identity;
+        if let Err(mismatch) = own.identity.is_peer_of(remote_identity) {
             return Err(HelloError::refused(mismatch));
         }
         if remote_identity.node != self.node {
@@ -288,10 +283,11 @@ impl Link {
             )));
         }
 
-        let stream = transport
-            .start_tls(Side::Dials, address, stream, offer)
+        let mut stream = transport
+            .start_tls(Side::Dials, address, stream, hello.starts_tls)
             .await?;
         authorize(Claim::Confirmed)?;
+        running()?.check_responder(&hello, &mut stream).await?;
         Ok((stream, remote_identity.incarnation))
     }
 

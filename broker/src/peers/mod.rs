@@ -3,7 +3,8 @@
 //! Each node dials each peer twice. The urgent connection carries votes, heartbeats and small
 //! requests, so that they never wait behind the records and segment files on the bulk connection. A
 //! node sends on the connections that it has opened, and receives only responses on them. The
-//! handshake rejects nodes of other clusters and duplicate node ids, and both sides learn why.
+//! handshake rejects nodes of other clusters, duplicate node ids and releases that are too old, and
+//! both sides learn why.
 //!
 //! Messages on one connection arrive in order, whole and at most once. Those in flight when it
 //! closes may be lost, and are not resent. The queue for a slow peer is bounded. When it is full, a
@@ -22,6 +23,7 @@ mod hello;
 mod inbound;
 mod link;
 mod location;
+mod old_releases;
 mod outbox;
 mod request;
 mod resolver;
@@ -48,7 +50,7 @@ use std::time::Duration;
 use bytes::Bytes;
 pub(crate) use thalweg_cluster::peer::{ClusterName, Identity, Subject};
 use thalweg_cluster::peer::{ConnectionClass, Outgoing, ReplicaFrame};
-use thalweg_model::{BrokerId, TopicPartition};
+use thalweg_model::{BrokerId, TopicPartition, Uuid};
 use thalweg_replica::PeerMessage;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
@@ -114,6 +116,8 @@ pub(crate) struct Peers {
     refusals: RefCell<BTreeSet<String>>,
     /// The last node of another cluster that took this one for a member, and when.
     foreign_caller: Cell<Option<(BrokerId, Instant)>>,
+    /// The last process of each node that was found to run a release before 0.6.0.
+    too_old: RefCell<BTreeMap<BrokerId, Uuid>>,
     on_notification: RefCell<BTreeMap<Subject, OnNotification>>,
     on_request: RefCell<BTreeMap<Subject, OnRequest>>,
     on_replica: RefCell<Option<OnReplica>>,
@@ -150,6 +154,7 @@ impl Peers {
             unidentified: Cell::new(0),
             refusals: RefCell::default(),
             foreign_caller: Cell::default(),
+            too_old: RefCell::default(),
             on_notification: RefCell::default(),
             on_request: RefCell::default(),
             on_replica: RefCell::default(),
@@ -254,7 +259,7 @@ impl Peers {
     }
 
     /// The incarnation that runs at a node's address, if this node is connected to it.
-    pub(crate) fn incarnation(&self, node: BrokerId) -> Option<thalweg_model::Uuid> {
+    pub(crate) fn incarnation(&self, node: BrokerId) -> Option<Uuid> {
         self.link(node)?.incarnation()
     }
 

@@ -4,12 +4,13 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_cluster::peer::{FrameContent, Identity, Incoming, Outgoing, Purpose};
+use thalweg_cluster::peer::{FrameContent, Hello, Identity, Incoming, Outgoing, Purpose};
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
 use super::frame::{Frames, damaged};
 use super::hello::{self, HelloError};
+use super::stream::ByteStream;
 use super::{Peers, Subject};
 
 /// Why a request got no response.
@@ -22,7 +23,7 @@ pub(crate) enum RequestError {
     #[error("{0}")]
     Refused(String),
     /// The node does not know the request or is overloaded, so the request had no effect.
-    #[error("the node does not support the request: its release may be older")]
+    #[error("the node is overloaded or does not support the request")]
     NotHandled,
     /// The request was sent, and may have been applied.
     #[error("no response; the request may have been applied")]
@@ -86,26 +87,35 @@ async fn exchange(
     payload: Bytes,
     is_sent: &mut bool,
 ) -> Result<(Identity, Option<Bytes>), HelloError> {
-    let own = peers.identity();
     let (mut stream, _) = peers.transport.dial(address).await?;
-    hello::send(
-        &mut stream,
-        &own,
-        Purpose::Question,
-        "",
-        &peers.announced(),
-        hello::Offer::default(),
-    )
-    .await?;
-    let (received, ..) = hello::receive(&mut stream).await?;
-    let may_talk = own.check_compatible(&received.identity);
+    let own = Hello {
+        addresses: peers.announced(),
+        ..Hello::new(peers.identity(), Purpose::Question)
+    };
+    hello::send(&mut stream, &own, "").await?;
+    let received = hello::receive(&mut stream).await?;
+    let may_talk = own.identity.check_compatible(&received.identity);
     may_talk.map_err(HelloError::refused)?;
+    peers.check_responder(&received, &mut stream).await?;
     *is_sent = true;
-    for mut piece in Outgoing::request(subject, 0, payload).pieces {
-        stream.write_all_buf(&mut piece).await?;
-    }
-    stream.flush().await?;
-    let frame = Frames::new(stream, peers.frame_bytes_max).next().await?;
-    let (_, response) = read_response(frame)?;
+    let response = peers.request_on(&mut stream, subject, payload).await?;
     Ok((received.identity, response))
+}
+
+impl Peers {
+    /// Sends a request on a connection that has no other in flight, and reads its response.
+    pub(super) async fn request_on(
+        &self,
+        stream: &mut Box<dyn ByteStream>,
+        subject: Subject,
+        payload: Bytes,
+    ) -> io::Result<Option<Bytes>> {
+        for mut piece in Outgoing::request(subject, 0, payload).pieces {
+            stream.write_all_buf(&mut piece).await?;
+        }
+        stream.flush().await?;
+        let frame = Frames::new(stream, self.frame_bytes_max).next().await?;
+        let (_, response) = read_response(frame)?;
+        Ok(response)
+    }
 }

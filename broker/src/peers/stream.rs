@@ -16,7 +16,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::hello::Offer;
 use super::resolver::Resolver;
 use super::sasl;
 use super::socket::Socket;
@@ -103,10 +102,9 @@ impl Transport {
         }
     }
 
-    pub(super) fn offer(&self) -> Offer {
-        Offer {
-            starts_tls: self.between_brokers.is_some(),
-        }
+    /// Whether this node offers TLS after the hellos.
+    pub(super) fn offers_tls(&self) -> bool {
+        self.between_brokers.is_some()
     }
 
     /// Wraps the stream in TLS if both this node and the other side have offered that.
@@ -115,9 +113,9 @@ impl Transport {
         side: Side,
         address: &str,
         stream: Box<dyn ByteStream>,
-        offer: Offer,
+        is_offered: bool,
     ) -> io::Result<Box<dyn ByteStream>> {
-        match self.between_brokers.as_ref().filter(|_| offer.starts_tls) {
+        match self.between_brokers.as_ref().filter(|_| is_offered) {
             Some(wrap) => Ok(timeout(PEER_DIAL_TIME_MAX, wrap(side, address, stream))
                 .await??
                 .0),

@@ -68,14 +68,12 @@ subjects! {
     /// Fetches a module from the leader of `__smartmodules`. The request is an offset and a hash,
     /// and the response is the module or empty.
     MODULE = 41;
-    /// Reads the transform state topic: a `ReadRequest` and a `ReadResponse`. A node that handles
-    /// it supports the topic.
+    /// Reads the transform state topic: a `ReadRequest` and a `ReadResponse`.
     TRANSFORM_STATE = 42;
     /// Has a broker try a step on a topic's schema. The request is a JSON array of the topic, the
     /// step and its parameters, and the response is the reason for a refusal or empty.
     STEP_TRIAL = 43;
-    /// Requests a node's bucket. The response is `YES` and the location; earlier releases give
-    /// none.
+    /// Requests a node's bucket. The response is `YES` and the location.
     BUCKET_LOCATION = 50;
     /// Checks whether a node is done with the deleted topic of this id. The response is `YES` or
     /// empty.

@@ -5,7 +5,7 @@ use std::future::Future;
 use std::io;
 use std::task::{Context, Poll};
 
-use thalweg_cluster::peer::{Hello, MAGIC, Purpose};
+use thalweg_cluster::peer::{FrameContent, Hello, Incoming, MAGIC, Purpose};
 use thalweg_model::{PartitionIndex, Uuid};
 use thalweg_replica::FilePart;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 use tokio::task::LocalSet;
 use tokio::time::{sleep, timeout};
 
+use super::frame::Frames;
 use super::stream::{ByteStream, Side};
 use super::*;
 use crate::task::spawn_local;
@@ -351,15 +352,12 @@ fn peers_communicate_through_a_wrapping_transport() {
 fn a_new_connection_replaces_the_previous_one() {
     run(async {
         let one = node(1, 1, Some(cluster(1))).await;
-        let greeting = Hello {
-            identity: Identity {
-                node: BrokerId(2),
-                incarnation: Uuid::from_bytes([2; 16]),
-                ..one.peers.identity()
-            },
-            purpose: Purpose::Lane(ConnectionClass::Bulk),
+        let identity = Identity {
+            node: BrokerId(2),
+            incarnation: Uuid::from_bytes([2; 16]),
+            ..one.peers.identity()
         };
-        let greeting = greeting.encode("");
+        let greeting = Hello::new(identity, Purpose::Lane(ConnectionClass::Bulk)).encode("");
         let mut before: Option<TcpStream> = None;
         for _ in 0..3 {
             let mut stream = TcpStream::connect(&one.address).await.unwrap();
@@ -421,4 +419,131 @@ fn the_exit_of_a_peer_fails_the_requests_in_flight() {
         assert!(!one.peers.notify(BrokerId(2), NOTICE, Bytes::new()));
     });
     other.join().unwrap();
+}
+
+const TOO_OLD: &str = "node 3 runs a release before 0.6.0";
+
+/// The hello of node 3 in the releases 0.5.0 and 0.6.0, for its bulk connection in the cluster
+/// `clust`.
+fn hello_of_version_1(incarnation: u8) -> Vec<u8> {
+    let parts: [&[u8]; 7] = [
+        b"THALWEG\n\x00\x45\x08\x01\x10\x01\x18\x03\x22\x10",
+        &[incarnation; 16],
+        b"\x2a\x10",
+        &[6; 16],
+        b"\x32\x05clust\x3a\x10",
+        &[4; 16],
+        b"\x40\x01",
+    ];
+    parts.concat()
+}
+
+async fn member_of_clust(id: i32, incarnation: u8) -> Node {
+    let id_of_cluster = "clust".to_owned();
+    let name = ClusterName {
+        id: id_of_cluster,
+        ..cluster(4)
+    };
+    node(id, incarnation, Some(name)).await
+}
+
+/// A process of node 3 that responds as an earlier release does.
+struct EarlierRelease {
+    incarnation: u8,
+    address: String,
+    /// The subjects of the requests that it has received.
+    requests: Rc<RefCell<BTreeSet<Subject>>>,
+}
+
+impl EarlierRelease {
+    /// `last_subject` is 73 for release 0.5.0, and 74 for 0.6.0.
+    async fn start(incarnation: u8, last_subject: u16) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let process = Self {
+            incarnation,
+            address: listener.local_addr().unwrap().to_string(),
+            requests: Rc::default(),
+        };
+        let requests = Rc::clone(&process.requests);
+        spawn_local(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let requests = Rc::clone(&requests);
+                spawn_local(async move {
+                    hello::receive(&mut stream).await.unwrap();
+                    let greeting = hello_of_version_1(incarnation);
+                    stream.write_all(&greeting).await.unwrap();
+                    let (reader, mut writer) = stream.into_split();
+                    let mut frames = Frames::new(reader, 1 << 20);
+                    while let Ok(Incoming::Other(frame)) = frames.next().await
+                        && let Ok(FrameContent::Ask(subject, id, _)) = frame.read()
+                    {
+                        requests.borrow_mut().insert(subject);
+                        let response = (subject.0 <= last_subject).then(Bytes::new);
+                        let response = Outgoing::response(id, response).pieces.concat();
+                        writer.write_all(&response).await.unwrap();
+                    }
+                });
+            }
+        });
+        process
+    }
+
+    fn make_known_to(&self, node: &Node) {
+        let addresses = std::slice::from_ref(&self.address);
+        node.peers.discover(BrokerId(3), addresses);
+    }
+
+    /// Connects, and returns the connection or the reason for the refusal.
+    async fn dial(&self, node: &Node) -> Result<TcpStream, String> {
+        let mut stream = TcpStream::connect(&node.address).await.unwrap();
+        let greeting = hello_of_version_1(self.incarnation);
+        stream.write_all(&greeting).await.unwrap();
+        let response = hello::receive(&mut stream).await;
+        response.map(|_| stream).map_err(|error| error.to_string())
+    }
+}
+
+#[test]
+fn release_0_5_0_is_refused_in_both_directions_until_it_is_upgraded() {
+    run(async {
+        let one = member_of_clust(1, 1).await;
+        let old = EarlierRelease::start(5, 73).await;
+        old.make_known_to(&one);
+        let refusal = old.dial(&one).await.unwrap_err();
+        assert!(refusal.starts_with(TOO_OLD), "{refusal}");
+        assert!(refusal.contains("upgrade all nodes to 0.6.0 first, or stop all nodes"));
+        let reason = || one.peers.last_error(BrokerId(3)).unwrap_or_default();
+        wait_until("it is refused", || reason().contains(TOO_OLD)).await;
+        let request = (one.peers).request_at(&old.address, ECHO, Bytes::new(), TIMEOUT);
+        assert!(request.await.unwrap_err().to_string().contains(TOO_OLD));
+        assert_eq!(*one.events.borrow(), []);
+        assert_eq!(*old.requests.borrow(), [subjects::LEADERSHIPS_OF].into());
+
+        let previous = EarlierRelease::start(6, 74).await;
+        previous.make_known_to(&one);
+        previous.dial(&one).await.unwrap();
+        wait_until("the link is up", || one.peers.is_up(BrokerId(3))).await;
+        assert_eq!(one.request(3, ECHO, Bytes::new()).await, Ok(Bytes::new()));
+    });
+}
+
+#[test]
+fn release_0_5_0_at_an_unknown_address_is_cut_off_once_it_is_reached() {
+    run(async {
+        let one = member_of_clust(1, 1).await;
+        let old = EarlierRelease::start(5, 73).await;
+        let mut accepted = old.dial(&one).await.unwrap();
+        old.make_known_to(&one);
+        let ended = timeout(TIMEOUT, accepted.read_to_end(&mut Vec::new())).await;
+        assert!(ended.is_ok(), "the connection is still open");
+        assert!(old.dial(&one).await.unwrap_err().starts_with(TOO_OLD));
+
+        let current = member_of_clust(3, 7).await;
+        one.discover(&current);
+        current.discover(&one);
+        wait_until("both links are up", || {
+            one.peers.is_up(BrokerId(3)) && current.peers.is_up(BrokerId(1))
+        })
+        .await;
+    });
 }

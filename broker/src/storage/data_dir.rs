@@ -9,13 +9,14 @@ use std::path::{Path, PathBuf};
 use thalweg_model::{BrokerId, Uuid};
 
 use super::{extra_dirs, foreign, small_file, staging};
+use crate::old_data::predates_class_check;
 
 /// Kafka's name for the file with the directory's identity.
-pub(super) const META: &str = "meta.properties";
+pub(crate) const META: &str = "meta.properties";
 /// Kafka's name for the file that a running broker holds locked.
 pub(super) const LOCK: &str = ".lock";
 /// The key in [`META`] of a directory whose node has always refused unsupported security classes.
-const CLASSES_CHECKED: &str = "security.classes.checked";
+pub(crate) const CLASSES_CHECKED: &str = "security.classes.checked";
 /// The key in [`META`] of a directory whose node id may change until it belongs to a cluster.
 const PROVISIONAL: &str = "node.id.provisional";
 
@@ -290,7 +291,7 @@ pub(crate) fn has_identity(path: &Path) -> bool {
 }
 
 /// Whether a node has written here.
-pub(super) fn holds_data(path: &Path) -> bool {
+pub(crate) fn holds_data(path: &Path) -> bool {
     ["journal", "manifest"]
         .iter()
         .any(|name| path.join(name).exists())
@@ -303,7 +304,7 @@ pub(super) fn has_joined(path: &Path) -> bool {
 }
 
 /// Looks up a key in the text of `meta.properties`.
-pub(super) fn value(text: &str, key: &str) -> Option<String> {
+pub(crate) fn value(text: &str, key: &str) -> Option<String> {
     let mut lines = text.lines().filter_map(|line| line.split_once('='));
     let (_, value) = lines.find(|(k, _)| k.trim() == key)?;
     Some(value.trim().to_owned())
@@ -363,12 +364,6 @@ fn identity_text(
         text.push_str(&format!("{CLASSES_CHECKED}=true\n"));
     }
     text
-}
-
-/// Whether the directory has data of a release that ignored unsupported security classes.
-pub(crate) fn predates_class_check(dir: &Path) -> bool {
-    let meta = fs::read_to_string(dir.join(META));
-    holds_data(dir) && meta.is_ok_and(|text| value(&text, CLASSES_CHECKED).is_none())
 }
 
 /// Replaces `meta.properties`.

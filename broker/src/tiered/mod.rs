@@ -14,7 +14,7 @@ mod index;
 mod ownership;
 mod pack;
 mod read;
-mod removal_notes;
+mod recorded_topics;
 mod restored;
 mod schedule;
 mod shared_bucket;
@@ -42,6 +42,7 @@ use self::error_log::ErrorLog;
 use self::ownership::Ownership;
 pub(crate) use self::read::TierReadRequest;
 use self::read::{Download, damaged};
+pub(crate) use self::recorded_topics::UnrecordedTopic;
 use self::threads::Threads;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
@@ -151,6 +152,8 @@ pub(crate) struct Tiered {
     upload_errors: ErrorLog,
     download_errors: ErrorLog,
     deletion_errors: ErrorLog,
+    /// The topics that have yet to be recorded, and that no local replica may show.
+    unrecorded: RefCell<Vec<UnrecordedTopic>>,
     /// Notified when there are objects to delete.
     removals: tokio::sync::Notify,
     counts: Counts,
@@ -225,6 +228,7 @@ impl Tiered {
             upload_errors: ErrorLog::new("tiered storage uploads succeed again"),
             download_errors: ErrorLog::new("tiered storage downloads succeed again"),
             deletion_errors: ErrorLog::new("tiered storage deletions succeed again"),
+            unrecorded: RefCell::default(),
             removals: tokio::sync::Notify::new(),
             counts: Counts::default(),
         }))
@@ -232,6 +236,7 @@ impl Tiered {
 
     /// Starts the tasks that upload segments and delete objects.
     pub(crate) fn start(self: &Rc<Self>) {
+        self.find_unrecorded();
         spawn_background(schedule::upload_loop(Rc::clone(self)));
         shared_bucket::listen(self);
         spawn_background(shared_bucket::record_bucket_loop(Rc::clone(self)));

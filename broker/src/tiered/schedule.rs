@@ -23,7 +23,7 @@ pub(crate) async fn upload_loop(tiered: Rc<Tiered>) {
         if tasks.is_empty() {
             tiered.upload_errors.recovered();
         }
-        let mut groups = tiered.groups_with_objects();
+        let mut groups = tiered.partitions.tiered();
         // A topic that was tiered once may still have garbage.
         let image = tiered.cluster.image();
         let recorded = image.tiered_topics().keys();

@@ -44,10 +44,10 @@ pub(super) async fn record_bucket_loop(tiered: Rc<Tiered>) {
     loop {
         let changed = tiered.cluster.image_changed();
         let image = tiered.cluster.image();
+        if tiered.cluster.is_controller() {
+            tiered.record_topics().await;
+        }
         if tiered.cluster.is_controller() && image.shares_bucket() {
-            if image.bucket().is_some() {
-                tiered.record_topics().await;
-            }
             // Settings change only with a restart.
             let incarnations: Vec<_> = image.nodes().map(|node| node.incarnation).collect();
             if incarnations != compared && tiered.compare_buckets(&image).await.is_some() {
@@ -83,11 +83,11 @@ impl Tiered {
         }
     }
 
-    /// The bucket, if this node may upload for a topic: in a cluster, the topic's record must be
-    /// there for its removal.
+    /// The bucket, if this node may upload for a topic: the topic's record must be there for its
+    /// removal.
     pub(super) fn bucket_for(&self, topic: Uuid) -> Result<Arc<Bucket>, TierError> {
         let (bucket, image) = (self.writable_bucket()?, self.cluster.image());
-        if image.shares_bucket() && !image.tiered_topics().contains_key(&topic) {
+        if !image.tiered_topics().contains_key(&topic) {
             return Err(TierError::NotRecorded);
         }
         Ok(bucket)
@@ -149,16 +149,5 @@ impl Tiered {
             .cluster
             .command(|controller| controller.choose_bucket(&locations));
         chosen.await.ok()
-    }
-
-    async fn record_topics(&self) {
-        let groups = self.groups_with_objects().into_iter();
-        let stored = groups.filter_map(|group| self.partitions.tier(group));
-        let stored = stored.map(|status| (status.partition.topic, status.topic_name.into()));
-        let stored = stored.collect();
-        let _retried = self
-            .cluster
-            .command(|controller| controller.add_tiered_topics(stored))
-            .await;
     }
 }

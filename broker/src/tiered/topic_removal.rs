@@ -1,5 +1,4 @@
-//! Carries out the [`Removal`] of deleted topics: the controller for those in the metadata log, and
-//! each node for its own notes.
+//! Carries out the [`Removal`] of deleted topics on the controller.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -30,14 +29,12 @@ pub(super) async fn removal_loop(tiered: Rc<Tiered>) {
 impl Tiered {
     /// The deleted topics whose objects this node has to delete, with their folders.
     fn deleted_topics(&self) -> BTreeMap<Uuid, String> {
-        let mut deleted = self.noted_topics();
-        let image = self.cluster.image();
-        if self.cluster.is_controller() {
-            let recorded = image.tiered_topics().iter();
-            deleted.extend(recorded.map(|(&id, name)| (id, names::topic_folder(name, id))));
-        }
-        deleted.retain(|&id, _| image.topic_by_id(id).is_none());
-        deleted
+        let (image, is_controller) = (self.cluster.image(), self.cluster.is_controller());
+        let recorded = image.tiered_topics().iter();
+        recorded
+            .filter(|(id, _)| is_controller && image.topic_by_id(**id).is_none())
+            .map(|(&id, name)| (id, names::topic_folder(name, id)))
+            .collect()
     }
 
     async fn remove(&self, removal: &mut Removal, id: Uuid, folder: &str) {
@@ -60,7 +57,6 @@ impl Tiered {
                     }
                 }
                 RemovalAction::Forget => {
-                    self.drop_topic_notes(folder);
                     // If this fails, the next controller finds the folder empty.
                     let _retried = self
                         .cluster

@@ -89,8 +89,12 @@ impl Tiered {
     /// Runs a partition's uploader until it has uploaded one segment or has nothing to do. Returns
     /// true if another segment is ready.
     pub(super) async fn run_uploader(self: &Rc<Self>, group: GroupId) -> Result<bool, TierError> {
+        let topic = self.leader_state(group)?.status.partition.topic;
+        let is_recorded = self.cluster.image().tiered_topics().contains_key(&topic);
+        if !is_recorded && self.cluster.is_controller() {
+            self.record_topics().await;
+        }
         let LeaderState { status, epoch, .. } = self.leader_state(group)?;
-        let topic = status.partition.topic;
         let known = self.uploaders.borrow_mut().remove(&group);
         let mut uploader = known
             .filter(|uploader| uploader.epoch() == epoch)
@@ -101,9 +105,6 @@ impl Tiered {
         self.uploading.borrow_mut().insert(group, topic);
         let result = self.run(group, &mut uploader).await;
         self.uploading.borrow_mut().remove(&group);
-        if uploader.is_tidy() {
-            self.drop_partition_notes(uploader.folder());
-        }
         self.uploaders.borrow_mut().insert(group, uploader);
         result
     }
@@ -229,9 +230,6 @@ impl Tiered {
         leader: &LeaderState,
     ) -> Result<(), TierError> {
         let status = &leader.status;
-        if let TierChange::Ended(list) = change {
-            self.note_ended(status, list);
-        }
         (self.partitions).change_tier(group, leader.epoch, change, start)?;
         if start > status.marks.log_start {
             tracing::info!(topic = %status.topic_name, partition = %status.partition.partition,

@@ -96,7 +96,7 @@ fn step_toward(wanted: &[ReplicaId], node: &mut Node) -> bool {
         return false;
     }
     let caught_up = |id| group.is_caught_up(id);
-    match MembershipChange::toward(wanted, &[], &group.membership(), caught_up) {
+    match MembershipChange::toward(wanted, &[], group.members(), caught_up) {
         Some(change) => {
             // A change that is rejected now is retried.
             let _later = group.change_members(&change);

@@ -129,12 +129,14 @@ impl Node {
         groups.map(|&group| (group, batch())).collect()
     }
 
-    fn perform_jobs(&mut self) {
+    fn perform_jobs(&mut self, now: Now) {
         for job in self.jobs.drain(..) {
             self.results.push(match job {
                 Effect::WriteBlock(job) => then(job.perform(), Shard::block_written),
                 Effect::WriteBulk(job) => then(job.perform(), Shard::bulk_written),
-                Effect::WriteStretches(job) => then(job.perform(), Shard::ranges_written),
+                Effect::WriteStretches(job) => then((job.perform(), now), |shard, (done, now)| {
+                    shard.ranges_written(done, now)
+                }),
                 Effect::Checkpoint(job) => then(job.perform(), Shard::checkpointed),
                 Effect::Grow(job) => then(job.perform(), Shard::journal_grown),
                 Effect::Copy(job) => then(job.perform(), Shard::copied),
@@ -184,7 +186,7 @@ fn take_turn(nodes: &mut [Node], id: u8, request: Vec<(GroupId, CheckedBatch)>, 
 
     let at = |node: BrokerId| usize::try_from(node.0).unwrap();
     let mut frame = ReplicaFrame::default();
-    let mut effects = node.shard.exchange_effects(take(&mut node.spare_effects));
+    let mut effects = node.shard.take_effects(take(&mut node.spare_effects));
     for effect in effects.drain(..) {
         if let Effect::Send {
             to,
@@ -224,7 +226,7 @@ fn produce(
         for id in 0..NODES {
             let mut request = nodes[usize::from(id)].next_request();
             run(&mut || take_turn(nodes, id, take(&mut request), now));
-            nodes[usize::from(id)].perform_jobs();
+            nodes[usize::from(id)].perform_jobs(now);
             batches += take(&mut nodes[usize::from(id)].acknowledged);
         }
     }
@@ -250,7 +252,7 @@ fn main() {
     for now in turns.by_ref().take(ELECTION_TURNS) {
         for id in 0..NODES {
             take_turn(&mut nodes, id, Vec::new(), now);
-            nodes[usize::from(id)].perform_jobs();
+            nodes[usize::from(id)].perform_jobs(now);
         }
     }
     produce(&mut nodes, &mut turns, 2 * u64::from(PARTITIONS), |work| {

@@ -75,10 +75,6 @@ impl Discovery {
         &self.config
     }
 
-    pub fn wish(&self) -> &Wish {
-        self.config()
-    }
-
     /// The address at which a cluster member responded.
     #[must_use]
     pub fn address_of(&self, member: BrokerId) -> Option<String> {
@@ -104,10 +100,6 @@ impl Discovery {
     pub fn forget(&mut self, address: &str) {
         self.refusals.remove(address);
         self.probes.remove(address);
-    }
-
-    pub fn lose(&mut self, address: &str) {
-        self.forget(address);
     }
 
     /// Decides the next action.

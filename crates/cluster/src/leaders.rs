@@ -40,10 +40,6 @@ impl Leaders {
         true
     }
 
-    pub fn take(&mut self, partition: TopicPartition, announced: LeaderAndIsr) -> bool {
-        self.update(partition, announced)
-    }
-
     /// The last announced leader of a partition.
     #[must_use]
     pub fn get(&self, partition: TopicPartition) -> Option<&LeaderAndIsr> {
@@ -54,10 +50,6 @@ impl Leaders {
     pub fn forget_broker(&mut self, broker: BrokerId) {
         self.by_partition
             .retain(|_, leading| leading.broker != broker);
-    }
-
-    pub fn lose(&mut self, broker: BrokerId) {
-        self.forget_broker(broker);
     }
 
     /// Forgets that a node leads a partition, unless a later epoch is known.

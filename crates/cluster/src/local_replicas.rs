@@ -32,10 +32,6 @@ impl PartitionLocation {
             Self::At(_) => None,
         }
     }
-
-    pub fn here(self) -> Option<GroupId> {
-        self.local_group()
-    }
 }
 
 /// The log settings that a topic's configs define.
@@ -55,22 +51,6 @@ pub struct TopicReplicas {
     /// Local replicas that are no longer assigned. A new replica of the same partition is created
     /// only after the old one is removed.
     pub obsolete: Vec<GroupId>,
-}
-
-/// Creates or configures the replicas of a topic that the image assigns to the node, and gives them
-/// their peers.
-///
-/// A replica from a lost directory is not recreated: being empty, it could vote twice and help to
-/// lose acknowledged records.
-pub fn reconcile_topic<D: Disk>(
-    shard: &mut Shard<D>,
-    local_node: (BrokerId, &[Uuid]),
-    topic: &TopicImage,
-    settings: &LogSettings,
-    now: Now,
-) -> TopicReplicas {
-    let mut all = Slice::new(0..topic.partitions.len(), usize::MAX);
-    reconcile_slice(shard, local_node, topic, &mut all, settings, now)
 }
 
 /// The part of a topic that is reconciled in one step.
@@ -108,7 +88,11 @@ impl Slice {
     }
 }
 
-/// As [`reconcile_topic`], for the partitions of a slice. Existing replicas are always configured.
+/// Creates or configures the replicas in a slice of a topic that the image assigns to the node, and
+/// gives them their peers.
+///
+/// A replica from a lost directory is not recreated: being empty, it could vote twice and help to
+/// lose acknowledged records. Existing replicas are always configured.
 /// A partition whose replica has to wait is reported as being elsewhere.
 pub fn reconcile_slice<D: Disk>(
     shard: &mut Shard<D>,
@@ -419,6 +403,17 @@ mod tests {
 
     use super::*;
     use crate::Follower;
+
+    fn reconcile_topic<D: Disk>(
+        shard: &mut Shard<D>,
+        local_node: (BrokerId, &[Uuid]),
+        topic: &TopicImage,
+        settings: &LogSettings,
+        now: Now,
+    ) -> TopicReplicas {
+        let mut all = Slice::new(0..topic.partitions.len(), usize::MAX);
+        reconcile_slice(shard, local_node, topic, &mut all, settings, now)
+    }
     use crate::rollback::{Guard, HoldCause, StoredHistory};
 
     const DIRECTORY: Uuid = Uuid::from_bytes([9; 16]);
@@ -448,7 +443,7 @@ mod tests {
     fn write_journal(shard: &mut Shard<SimDisk>) {
         loop {
             shard.flush(NOW);
-            let effects = shard.take_effects();
+            let effects = shard.take_effects(Vec::new());
             if effects.is_empty() {
                 return;
             }

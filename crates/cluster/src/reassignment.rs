@@ -51,10 +51,6 @@ impl Obsolete {
         }
     }
 
-    pub fn give_up(&mut self, groups: &[GroupId], now: Tick) {
-        self.schedule_removal(groups, now);
-    }
-
     /// The replicas that await removal.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> {
         self.0.keys().copied()

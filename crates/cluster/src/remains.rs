@@ -139,8 +139,8 @@ fn is_salvage_due(
 }
 
 /// As [`unclean::choose`], but elects a new replica where it can salvage more than the best open
-/// one has. Nodes of release 0.4.0 and earlier have no report. A partition that is about to get a
-/// leader from an earlier election counts as having a quorum.
+/// one has. A partition that is about to get a leader from an earlier election counts as having a
+/// quorum.
 #[must_use]
 pub fn choose(
     (id, partition): (TopicPartition, &PartitionImage),

@@ -27,12 +27,8 @@ pub struct Takeovers {
 }
 
 /// Uses the grants in the image, and finds the replicas that need one. Called periodically.
-pub fn act<D: Disk>(shard: &mut Shard<D>, follower: &Follower, now: Now) -> Takeovers {
-    act_without(shard, follower, &BTreeSet::new(), now)
-}
-
-/// As [`act`], where no replica waits for a partner on one of the nodes that are `dispensable`.
-pub(crate) fn act_without<D: Disk>(
+/// No replica waits for a partner on one of the nodes that are `dispensable`.
+pub(crate) fn act<D: Disk>(
     shard: &mut Shard<D>,
     follower: &Follower,
     dispensable: &BTreeSet<BrokerId>,

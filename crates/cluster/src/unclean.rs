@@ -16,7 +16,7 @@ pub const PARTITIONS_MAX: usize = 5_000;
 pub struct LogEnds {
     #[prost(message, repeated, tag = "1")]
     items: Vec<Item>,
-    /// The node can report and salvage remains, which release 0.4.0 cannot.
+    /// Always true. Without it, a node of release 0.6.0 does not ask the sender for its remains.
     #[prost(bool, tag = "15")]
     salvages: bool,
 }
@@ -42,10 +42,10 @@ struct Item {
     is_restrained: bool,
     #[prost(bool, tag = "9")]
     is_corrupt: bool,
-    /// Without an open replica, the one that the node could not open. Release 0.4.0 leaves it out.
+    /// Without an open replica, the one that the node could not open.
     #[prost(uint64, tag = "10")]
     damaged: u64,
-    /// It is a learner whose log adds a voter. Release 0.5.0 leaves it out.
+    /// It is a learner whose log adds a voter.
     #[prost(bool, tag = "11")]
     may_be_promoted: bool,
 }
@@ -86,10 +86,10 @@ impl LogEnds {
         }
     }
 
-    /// Whether the node responds to requests for its remains.
+    /// Whether the responder has no shard to report on.
     #[must_use]
-    pub fn salvages(&self) -> bool {
-        self.salvages
+    pub fn is_empty(&self) -> bool {
+        self.items.is_empty()
     }
 
     /// The replica of the partition at this position in the request, if the node has one.

@@ -54,6 +54,7 @@ fn commands() -> Vec<ControllerCommand> {
             role: 0,
             bucket: None,
             incarnation: Vec::new().into(),
+            format: 0,
         }),
         ControllerCommand::Register(Bytes::from_static(b"record")),
         ControllerCommand::CreateTopics(Names {
@@ -155,10 +156,14 @@ fn add_hellos(golden: &mut Golden) {
             incarnation: Uuid::from_bytes([5; 16]),
             directory: Uuid::from_bytes([6; 16]),
         };
-        let hello = Hello { identity, purpose };
+        let label = format!("Hello {{ identity: {identity:?}, purpose: {purpose:?} }}");
+        let hello = Hello {
+            version: 1,
+            ..Hello::new(identity, purpose)
+        };
         let bytes = hello.encode("");
         assert_eq!(Hello::decode(&bytes[10..]).as_ref(), Ok(&hello));
-        golden.add(&format!("{hello:?}"), &bytes);
+        golden.add(&label, &bytes);
     }
 }
 

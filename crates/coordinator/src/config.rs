@@ -31,10 +31,6 @@ impl MigrationPolicy {
         found.map(|(_, policy)| *policy)
     }
 
-    pub fn named(name: &str) -> Option<Self> {
-        Self::from_name(name)
-    }
-
     pub(crate) fn upgrades(self) -> bool {
         matches!(self, Self::Upgrade | Self::Bidirectional)
     }

@@ -15,6 +15,7 @@ mod ids;
 pub mod limits;
 pub mod messages;
 pub mod modern;
+mod old_data;
 mod placement;
 pub mod runtime;
 mod shard;

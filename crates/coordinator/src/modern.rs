@@ -140,10 +140,6 @@ impl ModernGroup {
         }
     }
 
-    pub fn consumers(&self) -> Option<&ConsumerGroup> {
-        self.as_consumer()
-    }
-
     /// The group, if it is a share group.
     #[must_use]
     pub fn as_share(&self) -> Option<&ShareGroup> {
@@ -151,10 +147,6 @@ impl ModernGroup {
             Self::Share(group) => Some(group),
             Self::Consumer(_) | Self::Streams(_) => None,
         }
-    }
-
-    pub fn sharers(&self) -> Option<&ShareGroup> {
-        self.as_share()
     }
 
     pub(crate) fn as_consumer_mut(&mut self) -> Option<&mut ConsumerGroup> {
@@ -171,10 +163,6 @@ impl ModernGroup {
             Self::Streams(group) => Some(group),
             Self::Consumer(_) | Self::Share(_) => None,
         }
-    }
-
-    pub fn streams(&self) -> Option<&StreamsGroup> {
-        self.as_streams()
     }
 
     /// The tombstones of a consumer or streams group that has no members; none for any other group.

@@ -13,7 +13,7 @@ use std::io;
 use thalweg_consensus::{Entry, EntryKind};
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
-use thalweg_log::partition::{BulkWrite, BulkWritten, Caching};
+use thalweg_log::partition::{BulkWrite, BulkWritten};
 use thalweg_model::{LogIndex, Now};
 
 use crate::group_commit::BlockAttachments;
@@ -128,7 +128,7 @@ impl<D: Disk> BulkJob<D> {
     #[must_use]
     pub fn perform(self) -> BulkDone {
         let (groups, writes): (_, Vec<_>) = self.writes.into_iter().unzip();
-        let written = BulkWrite::write_and_sync(&writes);
+        let written = BulkWrite::perform_all(&writes);
         BulkDone {
             number: self.number,
             groups,
@@ -198,7 +198,7 @@ impl<D: Disk> Shard<D> {
         let bytes = replica.backlog(0).in_log;
         // The disk may have rejected the entries.
         if bytes > 0
-            && let Some(write) = replica.log.bulk_write(Caching::Keep)
+            && let Some(write) = replica.log.bulk_write()
         {
             replica.bulk = BulkStep::InFlight(replica.log.last_entry().index);
             self.bulk.next_writes.push((group, write));

@@ -382,7 +382,7 @@ impl<D: Disk> Shard<D> {
         }
 
         let is_marked = self.needs_cache_mark();
-        let write = self.manifest.prepare_with_cache_mark(&changes, is_marked);
+        let write = self.manifest.prepare(&changes, is_marked);
         let disk = self.disk.clone();
         self.checkpoints.progress = Some(progress);
         self.effects.push(Effect::Checkpoint(CheckpointJob {
@@ -615,16 +615,12 @@ impl<D: Disk> Shard<D> {
         self.journal.lacks_room()
     }
 
-    /// Applies each topic's retention. The files are deleted after the next checkpoint.
+    /// Applies the retention of those of these replicas that still exist. The files are deleted
+    /// after the next checkpoint.
     ///
     /// A follower deletes by time only what its leader has deleted, unless it is short of space:
     /// it may then be unable to store the leader's entry that says so.
-    pub fn retain(&mut self, now: Now) {
-        self.retain_some(&Vec::from_iter(self.replicas.keys().copied()), now);
-    }
-
-    /// As [`Self::retain`], for those of these replicas that still exist.
-    pub fn retain_some(&mut self, groups: &[GroupId], now: Now) {
+    pub fn retain(&mut self, groups: &[GroupId], now: Now) {
         let mut advanced = Vec::new();
         for group in groups {
             let Some(replica) = self.replicas.get_mut(group).filter(|it| it.is_configured) else {

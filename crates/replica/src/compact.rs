@@ -295,7 +295,7 @@ impl<D: Disk> Replica<D> {
         // segments.
         let held = self
             .group
-            .min_live_match(|id| self.is_reachable(links, id))
+            .min_active_match(|id| self.is_reachable(links, id))
             .unwrap_or(committed);
         CompactionBounds {
             last: committed.min(held),

@@ -255,7 +255,7 @@ impl<D: Disk> Shard<D> {
         }
 
         let own = replica.spec.replica;
-        let mut others = replica.group.membership().voters;
+        let mut others = replica.group.members().voters.clone();
         others.sort_unstable_by_key(|&ReplicaId(id)| id.wrapping_sub(own.0));
         if others
             .into_iter()

@@ -63,8 +63,7 @@ impl<D: Disk> Shard<D> {
             // An election whose votes are in flight is not restarted. A voter's next term would
             // depose the candidate that it has just elected.
             let candidate = replica.group.elected_candidate();
-            let awaits_result = !self.pacing.is_eager
-                && candidate.is_some_and(|id| replica.is_reachable(&self.links, id));
+            let awaits_result = candidate.is_some_and(|id| replica.is_reachable(&self.links, id));
             if !replica.group.is_being_elected() && !awaits_result {
                 replica.group.campaign();
             }

@@ -58,10 +58,6 @@ impl<D: Disk> Shard<D> {
         true
     }
 
-    pub fn hand_over(&mut self, group: GroupId, to: Option<ReplicaId>, now: Now) -> bool {
-        self.transfer_leadership(group, to, now)
-    }
-
     /// Transfers leadership of all replicated partitions led here. Returns how many have a
     /// successor.
     pub fn transfer_all_leaderships(&mut self, now: Now) -> usize {
@@ -125,7 +121,7 @@ impl<D: Disk> Replica<D> {
         is_available: impl Fn(ReplicaId) -> bool,
     ) -> Option<ReplicaId> {
         self.serving()?;
-        let voters = self.group.membership().voters;
+        let voters = self.group.members().voters.clone();
         let is_eligible = |id: &ReplicaId| {
             *id != self.spec.replica
                 && voters.contains(id)

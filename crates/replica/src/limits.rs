@@ -275,12 +275,3 @@ pub(crate) const CACHED_BYTES_MAX: u64 = 1 << 30;
 /// Cached bytes that the journal may refer to without a checkpoint, as a multiple of its own size. A
 /// checkpoint has to sync all that is cached, and the next ones arrive meanwhile.
 pub(crate) const CACHED_RINGS_MAX: u64 = 8;
-
-// Earlier releases had this limit here.
-pub const INLINE_ENTRY_BYTES_MAX: u64 = thalweg_log::limits::INLINE_ENTRY_BYTES_MAX as u64;
-
-// Earlier releases had these limits of writes past the page cache. Nothing depends on them.
-pub(crate) const RANGE_BYTES_MIN: u64 = 64 << 10;
-pub(crate) const RANGE_BUFFER_BYTES: usize = 512 << 10;
-pub(crate) const CACHED_AFTER_READ_MS: u64 = 15 * 60 * 1000;
-pub(crate) const SWEEPS_MAX: usize = 3;

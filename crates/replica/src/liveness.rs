@@ -120,10 +120,6 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    pub fn heard(&mut self, node: BrokerId, incarnation: u64, now: Now) {
-        self.on_heartbeat(node, incarnation, now);
-    }
-
     /// Notes that a node is working, but cannot tick its groups now. Their followers wait for it
     /// while its heartbeats go on.
     pub fn on_peer_busy(&mut self, node: BrokerId) {
@@ -147,10 +143,6 @@ impl<D: Disk> Shard<D> {
             link.active_ticks = 0;
         }
         self.mark_node_down(node, now);
-    }
-
-    pub fn lost(&mut self, node: BrokerId, now: Now) {
-        self.on_connection_lost(node, now);
     }
 
     /// Whether a node counts as live by its heartbeats.

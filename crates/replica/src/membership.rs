@@ -80,10 +80,6 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    pub fn know(&mut self, group: GroupId, locations: &[(ReplicaId, BrokerId)]) {
-        self.add_peers(group, locations);
-    }
-
     /// The voters and learners of a partition's group, as far as this replica knows.
     #[must_use]
     pub fn members(&self, group: GroupId) -> Vec<ReplicaId> {
@@ -118,10 +114,6 @@ impl<D: Disk> Shard<D> {
         Some((group, replica.spec.replica))
     }
 
-    pub fn held(&self, partition: TopicPartition) -> Option<(GroupId, ReplicaId)> {
-        self.local_replica(partition)
-    }
-
     /// Allows membership changes until `until`. The target from [`Self::reassign`] may be stale,
     /// and a leader that moves its group to replicas that were since deleted loses the group. So
     /// the caller must keep confirming that the target is current. If this is never called, changes
@@ -145,10 +137,6 @@ impl<D: Disk> Shard<D> {
         self.by_partition.get(&partition).is_some()
     }
 
-    pub fn holds(&self, partition: TopicPartition) -> bool {
-        self.has_replica(partition)
-    }
-
     /// Sets the replicas that follow the partition permanently without a vote.
     pub fn set_observers(&mut self, group: GroupId, observers: &[ReplicaId]) {
         if let Some(replica) = self.replicas.get_mut(&group) {
@@ -157,10 +145,6 @@ impl<D: Disk> Shard<D> {
                 self.mark_replicated(group);
             }
         }
-    }
-
-    pub fn observe(&mut self, group: GroupId, observers: &[ReplicaId]) {
-        self.set_observers(group, observers);
     }
 
     /// Starts an election now instead of after the election timeout. Meant for a new partition,
@@ -244,7 +228,7 @@ impl<D: Disk> Replica<D> {
         let mut observers = self.observers.clone();
         if self.unclean.is_some_and(|election| election.is_pending) {
             // Brokers that are still down must not keep those that are back from voting.
-            let voters = self.group.membership().voters;
+            let voters = self.group.members().voters.clone();
             let is_down =
                 |id: &mut ReplicaId| !voters.contains(id) && !self.is_reachable(links, *id);
             observers.extend(wanted.extract_if(.., is_down));
@@ -260,7 +244,7 @@ impl<D: Disk> Replica<D> {
         // A replica that started as the only voter, even while adding others, has not loaded its
         // older entries into Raft. New replicas need them.
         self.expose_older_entries()?;
-        let membership = self.group.membership();
+        let membership = self.group.members().clone();
         let caught_up = |id| current.contains(&id) && self.group.is_caught_up(id);
         let Some(change) = MembershipChange::toward(&wanted, &observers, &membership, caught_up)
         else {

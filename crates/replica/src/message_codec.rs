@@ -71,15 +71,7 @@ impl PeerMessage {
     ///
     /// # Errors
     /// The bytes are malformed, or the message is inconsistent.
-    pub fn decode(head: &Bytes, body: Bytes) -> Result<(TopicPartition, Self), PeerMessageError> {
-        Self::decode_slice(head, body)
-    }
-
-    /// As [`Self::decode`], with a head that is still in the receive buffer.
-    ///
-    /// # Errors
-    /// As [`Self::decode`].
-    pub fn decode_slice(
+    pub fn decode(
         mut rest: &[u8],
         mut body: Bytes,
     ) -> Result<(TopicPartition, Self), PeerMessageError> {

@@ -13,8 +13,6 @@ use crate::partition::Replica;
 pub(crate) struct Pacing {
     owing: GroupSet,
     deadline: Option<Tick>,
-    /// See [`Shard::replicate_eagerly`].
-    pub(crate) is_eager: bool,
     /// See [`Shard::serve_only_from_leaders`].
     awaits_appends: bool,
 }
@@ -44,12 +42,6 @@ impl Pacing {
         self.deadline
     }
 
-    /// Internal topics announce each commit at once, because nodes act on their followers' logs.
-    pub(crate) fn configure<D: Disk>(&self, replica: &mut Replica<D>) {
-        let is_internal = replica.is_internal();
-        replica.group.send_sparingly(!self.is_eager && !is_internal);
-    }
-
     /// Schedules the announcement of a replica's commit index, if it has a new one. Each Raft tick
     /// calls this too, which covers an expected append that does not come.
     pub(crate) fn note_commit<D: Disk>(&mut self, replica: &Replica<D>, now: Tick) {
@@ -63,12 +55,6 @@ impl Pacing {
 }
 
 impl<D: Disk> Shard<D> {
-    /// Makes the replicas that are configured from now on send every message that those of release
-    /// 0.4.0 do. The simulator uses this for clusters of mixed releases.
-    pub fn replicate_eagerly(&mut self) {
-        self.pacing.is_eager = true;
-    }
-
     /// Declares that this node sends no consumer to a follower. A partition with steady appends then
     /// leaves its commit index to the next one, and its followers can learn of a commit 210 ms late.
     pub fn serve_only_from_leaders(&mut self) {

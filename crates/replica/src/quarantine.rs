@@ -52,11 +52,6 @@ impl<D: Disk> Shard<D> {
         Some(dir)
     }
 
-    /// An alias of [`Self::preserve`].
-    pub fn preserve_sealed(&mut self, group: GroupId) {
-        self.preserve(group);
-    }
-
     /// Whether Raft must not have a message, because it would discard records that are to be kept.
     pub(crate) fn refuses_conflict(&mut self, group: GroupId, message: &Message) -> bool {
         let conflicts = self.holds.conflicts;

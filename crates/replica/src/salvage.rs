@@ -63,15 +63,9 @@ impl<D: Disk> SalvageJob<D> {
         self.partition
     }
 
-    /// Reads the remains and writes the log.
+    /// Reads the remains and writes the log. It fills the gaps with what other nodes lend.
     #[must_use]
-    pub fn perform(self) -> Salvaged {
-        self.perform_with(&[], &|_, _| Ok(Vec::new()))
-    }
-
-    /// As [`Self::perform`], and fills the gaps with what other nodes lend.
-    #[must_use]
-    pub fn perform_with(self, nodes: &[BrokerId], borrow: Borrow<'_>) -> Salvaged {
+    pub fn perform(self, nodes: &[BrokerId], borrow: Borrow<'_>) -> Salvaged {
         let mut scratch = self.staging.clone();
         scratch.as_mut_os_string().push(".lent");
         let result = self.write(&scratch, nodes, borrow);

@@ -155,16 +155,10 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Takes the effects for the shell to perform, in order.
+    /// Takes the effects for the shell to perform, in order. The next ones go into `spare`, which is
+    /// the emptied result of an earlier call, so that a turn needs no allocation for them.
     #[must_use]
-    pub fn take_effects(&mut self) -> Vec<Effect<D>> {
-        self.exchange_effects(Vec::new())
-    }
-
-    /// As [`Self::take_effects`]. The next effects go into `spare`, which is the emptied result of
-    /// an earlier call, so that a turn needs no allocation for them.
-    #[must_use]
-    pub fn exchange_effects(&mut self, mut spare: Vec<Effect<D>>) -> Vec<Effect<D>> {
+    pub fn take_effects(&mut self, mut spare: Vec<Effect<D>>) -> Vec<Effect<D>> {
         debug_assert!(spare.is_empty(), "no effect is performed twice");
         spare.shrink_to(EFFECTS_RESERVED_MAX);
         // Any call since the last one may have met a damaged index.
@@ -341,7 +335,9 @@ impl<D: Disk> Shard<D> {
             replica.spec.config = config.clone();
             replica.spec.min_insync_replicas = min_insync_replicas;
             replica.log.set_config(config);
-            self.pacing.configure(replica);
+            // Internal topics announce each commit at once, because nodes act on their followers'
+            // logs.
+            replica.group.send_sparingly(!replica.is_internal());
         }
     }
 

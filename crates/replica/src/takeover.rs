@@ -91,7 +91,7 @@ impl<D: Disk> Shard<D> {
     #[must_use]
     pub fn commits_alone(&self, group: GroupId) -> bool {
         self.replicas.get(&group).is_some_and(|replica| {
-            let (members, alone) = (replica.group.membership(), [replica.spec.replica]);
+            let (members, alone) = (replica.group.members().clone(), [replica.spec.replica]);
             members.voters == alone
                 || members.voters_outgoing == alone
                 || replica.group.is_taking_over()

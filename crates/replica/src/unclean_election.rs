@@ -75,7 +75,7 @@ impl<D: Disk> Replica<D> {
     /// The term from which this replica must lead alone, if that reset is still pending.
     pub(crate) fn awaits_reset(&self) -> Option<Term> {
         let election = self.unclean?;
-        let (raft, membership) = (&self.group, self.group.membership());
+        let (raft, membership) = (&self.group, self.group.members().clone());
         let members = [
             membership.voters,
             membership.learners,
@@ -95,7 +95,7 @@ impl<D: Disk> Shard<D> {
     #[must_use]
     pub fn log_end(&self, group: GroupId) -> Option<LogEnd> {
         let replica = self.replicas.get(&group)?;
-        let (own, members) = (replica.spec.replica, replica.group.membership());
+        let (own, members) = (replica.spec.replica, replica.group.members().clone());
         let last = replica.log.last_entry();
         let is_known = members.voters_outgoing.is_empty() && !replica.group.is_superseded();
         Some(LogEnd {

@@ -9,7 +9,7 @@ use std::io;
 
 use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
-use thalweg_log::partition::{Caching, RangeWrite};
+use thalweg_log::partition::RangeWrite;
 use thalweg_log::write_cache::{CacheWrite, CacheWritten};
 use thalweg_model::{Now, Offset};
 
@@ -212,7 +212,7 @@ impl<D: Disk> Shard<D> {
             };
             let write = match due {
                 Some(_) => replica.log.write_to_end(),
-                None if replica.log.wants_range_write() => replica.log.range_write(Caching::Keep),
+                None if replica.log.wants_range_write() => replica.log.range_write(),
                 None => Ok(None),
             };
             match write {
@@ -233,14 +233,9 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// As [`Self::ranges_written`]. Write caching needs the time for its limits.
-    pub fn ranges_written_at(&mut self, done: RangesWritten, now: Now) {
-        self.latest = now;
-        self.ranges_written(done);
-    }
-
     /// Handles a completed write-behind job.
-    pub fn ranges_written(&mut self, done: RangesWritten) {
+    pub fn ranges_written(&mut self, done: RangesWritten, now: Now) {
+        self.latest = now;
         for group in done.groups {
             if let Some(replica) = self.replicas.get_mut(&group) {
                 replica.log.collect_writes();

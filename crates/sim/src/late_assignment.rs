@@ -22,7 +22,7 @@ pub fn commit_assignment_late() -> Result<(), Violation> {
 
     let (mut shard, _) = ShardLoader::new().finish(NOW, config);
     let mut joined = shard.join(NOW, ReplyToken(1), &join(1), &());
-    joined.replies.extend(shard.on_tick(NOW).replies);
+    joined.replies.extend(shard.on_tick(NOW, NOW.wall).replies);
     let [(_, Reply::Join(leader))] = &joined.replies[..] else {
         return Err(Violation::new(
             "the first member joins",

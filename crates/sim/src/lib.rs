@@ -64,22 +64,17 @@ pub use drill::{
 pub use election_scenarios::{elect_corrupt_replica, elect_damaged_replica, elect_stale_replica};
 pub use late_assignment::commit_assignment_late;
 pub use mirror::{MirrorOutcome, mirror_and_promote};
-pub use power_loss::PowerLossSituations;
-pub use power_loss::{PowerLoss, PowerLossOutcome, Progress, power_loss};
+pub use power_loss::{PowerLoss, PowerLossOutcome, PowerLossSituations, Progress, power_loss};
 pub use races::{Race, run_race};
 pub use random::Random;
-pub use replacement::replace_idle_follower;
-pub use replacement::replace_replicas;
+pub use replacement::{replace_idle_follower, replace_replicas};
 pub use reverts::{
     elect_learner_of_restored_voter, give_up_after_blackout, give_up_beside_learner,
-    give_up_partner, restore_beside_failing_voter, restore_beside_learner, restore_sole_controller,
-};
-pub use reverts::{
-    restore_after_blackout, restore_elected_replica, restore_sole_voter,
+    give_up_partner, restore_after_blackout, restore_beside_failing_voter, restore_beside_learner,
+    restore_elected_replica, restore_sole_controller, restore_sole_voter,
     restore_to_before_registration, return_from_blackout,
 };
-pub use run::{Outcome, Plan, run};
-pub use run::{run_eagerly, run_with_follower_reads};
+pub use run::{Outcome, Plan, run, run_with_follower_reads};
 pub use single_node::play_anomaly;
 pub use trace::Trace;
 pub use violation::Violation;

@@ -14,14 +14,14 @@ use std::time::Duration;
 
 use thalweg_sim::{
     Outcome, Plan, PowerLoss, Progress, Workload, check_balancer, power_loss, run, run_drill,
-    run_eagerly, run_with_follower_reads, run_with_write_caching,
+    run_with_follower_reads, run_with_write_caching,
 };
 
 const USAGE: &str = "usage: thalweg-sim [--seeds N] [--from SEED] [--nodes N] [--seconds N] [--workload mixed|contest|moves|tight|lag|groups|compaction|pairs|production|bulk|large|balance]
        thalweg-sim --balancer [--seeds N] [--from SEED]
        thalweg-sim --write-caching [--seeds N] [--from SEED] [--nodes N] [--seconds N] [--trace]
        thalweg-sim --drills [--seeds N] [--from SEED] [--trace]
-       thalweg-sim --seed SEED [--nodes N] [--workload W] [--eager | --follower-reads] [--trace]
+       thalweg-sim --seed SEED [--nodes N] [--workload W] [--follower-reads] [--trace]
        thalweg-sim --power-loss [--seed SEED] [--operations N] [--images N] [--threads N]";
 
 /// The interval between progress lines of a long run.
@@ -31,8 +31,6 @@ const PROGRESS_SECONDS: u64 = 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
     Workload,
-    /// A workload on nodes that send the messages of release 0.4.0.
-    Eager,
     /// A workload on nodes that announce each commit promptly, whatever the seed.
     FollowerReads,
     WriteCaching,
@@ -44,7 +42,6 @@ enum Mode {
 impl Mode {
     fn of_flag(flag: &str) -> Option<Self> {
         match flag {
-            "--eager" => Some(Self::Eager),
             "--follower-reads" => Some(Self::FollowerReads),
             "--write-caching" => Some(Self::WriteCaching),
             "--drills" => Some(Self::Drills),
@@ -73,11 +70,9 @@ struct Args {
 fn main() -> ExitCode {
     match parse(std::env::args().skip(1)) {
         Some(args) => match args.mode {
-            Mode::Workload
-            | Mode::Eager
-            | Mode::FollowerReads
-            | Mode::WriteCaching
-            | Mode::Drills => run_all(&args),
+            Mode::Workload | Mode::FollowerReads | Mode::WriteCaching | Mode::Drills => {
+                run_all(&args)
+            }
             Mode::PowerLoss => run_power_loss(&args),
             Mode::Balancer => run_balancer(&args),
         },
@@ -229,8 +224,6 @@ fn run_all(args: &Args) -> ExitCode {
             let result = run_drill(plan.seed, plan.traced);
             unprotected += result.unprotected;
             return result.outcome;
-        } else if args.mode == Mode::Eager {
-            return run_eagerly(plan);
         } else if args.mode == Mode::FollowerReads {
             return run_with_follower_reads(plan);
         } else if args.mode != Mode::WriteCaching {
@@ -349,8 +342,6 @@ fn replay_command(plan: Plan, mode: Mode) -> String {
     };
     let kind = if mode == Mode::WriteCaching {
         "--write-caching".to_owned()
-    } else if mode == Mode::Eager {
-        format!("--workload {workload} --eager")
     } else if mode == Mode::FollowerReads {
         format!("--workload {workload} --follower-reads")
     } else {

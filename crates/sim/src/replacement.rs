@@ -385,7 +385,7 @@ impl Cluster {
         shard.tick(self.now);
         loop {
             shard.flush(self.now);
-            let effects = shard.take_effects();
+            let effects = shard.take_effects(Vec::new());
             if effects.is_empty() {
                 return Ok(());
             }
@@ -411,7 +411,7 @@ impl Cluster {
                     }
                     Effect::WriteBlock(job) => shard.block_written(job.perform()),
                     Effect::WriteBulk(job) => shard.bulk_written(job.perform()),
-                    Effect::WriteStretches(job) => shard.ranges_written(job.perform()),
+                    Effect::WriteStretches(job) => shard.ranges_written(job.perform(), self.now),
                     Effect::Checkpoint(job) => shard.checkpointed(job.perform()),
                     Effect::Grow(job) => shard.journal_grown(job.perform()),
                     Effect::Copy(job) => shard.copied(job.perform()),

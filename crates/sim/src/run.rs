@@ -73,17 +73,17 @@ pub struct Outcome {
     pub trace: Trace,
 }
 
-/// Runs a seed. In every fifth one, every other node sends the messages of release 0.4.0.
+/// Runs a seed.
 #[must_use]
 pub fn run(plan: Plan) -> Outcome {
-    run_with_pacing(plan, false, serves_only_from_leaders(plan.seed))
+    run_with_pacing(plan, serves_only_from_leaders(plan.seed))
 }
 
 /// Runs a seed like [`run`], but always on nodes that announce each commit within 10 ms, as they do
 /// for consumers that read from followers.
 #[must_use]
 pub fn run_with_follower_reads(plan: Plan) -> Outcome {
-    run_with_pacing(plan, false, false)
+    run_with_pacing(plan, false)
 }
 
 /// Whether a seed's nodes have no replica selector, which holds for half of all seeds.
@@ -91,20 +91,10 @@ pub(crate) fn serves_only_from_leaders(seed: u64) -> bool {
     seed % 4 < 2
 }
 
-/// Runs a seed in which all nodes send the messages of release 0.4.0. Each message takes random
-/// numbers, so only this repeats the runs in which the seeds of tests have found their bugs.
-#[must_use]
-pub fn run_eagerly(plan: Plan) -> Outcome {
-    run_with_pacing(plan, true, false)
-}
-
-fn run_with_pacing(plan: Plan, are_all_eager: bool, only_from_leaders: bool) -> Outcome {
-    let is_eager = |id: &BrokerId| are_all_eager || plan.seed.is_multiple_of(5) && id.0 % 2 == 1;
+fn run_with_pacing(plan: Plan, only_from_leaders: bool) -> Outcome {
     let mut random = Random::new(plan.seed);
     let mut swarm = Swarm::draw(&mut random.split(), plan.nodes, plan.workload);
     swarm.vary_thresholds(plan.seed);
-    let nodes = (1..).map(BrokerId).zip(0..plan.nodes).map(|(id, _)| id);
-    swarm.eager_nodes = nodes.filter(is_eager).collect();
     swarm.serves_only_from_leaders = only_from_leaders;
     swarm.work_us = swarm.work_us.min(plan.seconds_max * 1_000_000);
     let mut world = World::new(swarm, random, Trace::new(plan.traced));

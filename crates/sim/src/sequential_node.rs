@@ -106,7 +106,7 @@ impl SequentialNode {
                 return Err(Violation::new("a node has power", detail));
             }
             self.shard.flush(NOW);
-            let effects = self.shard.take_effects();
+            let effects = self.shard.take_effects(Vec::new());
             if effects.is_empty() {
                 return Ok(());
             }
@@ -134,7 +134,7 @@ impl SequentialNode {
                 }
             }
             Effect::WriteBulk(job) => self.shard.bulk_written(job.perform()),
-            Effect::WriteStretches(job) => self.shard.ranges_written(job.perform()),
+            Effect::WriteStretches(job) => self.shard.ranges_written(job.perform(), NOW),
             Effect::RemoveLog(removal) => self.shard.log_removed(removal.perform()),
             Effect::Complete { result, .. } => match result {
                 Ok(appended) => self.appended = Some(appended),

@@ -130,9 +130,7 @@ pub(crate) struct Swarm {
     pub(crate) tail_bytes_max: usize,
     /// Set if user topics have write caching.
     pub(crate) cache_limits: Option<CacheLimits>,
-    /// The nodes that send all the messages that release 0.4.0 does.
-    pub(crate) eager_nodes: Vec<BrokerId>,
-    /// Whether the other nodes leave a commit index to an append that they expect.
+    /// Whether the nodes leave a commit index to an append that they expect.
     pub(crate) serves_only_from_leaders: bool,
 }
 
@@ -279,7 +277,6 @@ impl Swarm {
             thresholds: Thresholds::DEFAULT,
             tail_bytes_max: TAIL_BYTES_MAX,
             cache_limits: None,
-            eager_nodes: Vec::new(),
             serves_only_from_leaders: false,
         }
     }

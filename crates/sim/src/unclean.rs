@@ -142,7 +142,7 @@ impl World {
             let image = self.nodes[Self::index(node)].image()?;
             Some(image.partition(partition)?.reassignment_number())
         };
-        let salvaged = job.perform_with(&live, &|node, wanted| {
+        let salvaged = job.perform(&live, &|node, wanted| {
             // A broker refuses too, because it lends a replica only after that was discarded.
             if number_at(node).is_some_and(|number| Some(number) < number_at(id)) {
                 return Err(std::io::Error::other("its metadata is behind"));

@@ -12,7 +12,7 @@ use situation::search;
 use thalweg_sim::Workload::{
     Balance, Bulk, Compaction, Contest, Groups, Lag, Large, Mixed, Moves, Pairs, Production, Tight,
 };
-use thalweg_sim::{Outcome, Plan, Workload, run, run_eagerly, run_with_follower_reads};
+use thalweg_sim::{Outcome, Plan, Workload, run, run_with_follower_reads};
 
 /// The runs of a test, which differ only in their seeds.
 #[derive(Clone, Copy)]
@@ -21,7 +21,7 @@ struct Runs {
     run: fn(Plan) -> Outcome,
 }
 
-/// `cargo xtask sim --eager` repeats these runs.
+/// `cargo xtask sim` repeats these runs.
 fn runs(workload: Workload, nodes: u64, seconds_max: u64) -> Runs {
     let plan = Plan {
         seed: 0,
@@ -30,10 +30,7 @@ fn runs(workload: Workload, nodes: u64, seconds_max: u64) -> Runs {
         seconds_max,
         traced: false,
     };
-    Runs {
-        plan,
-        run: run_eagerly,
-    }
+    Runs { plan, run }
 }
 
 fn production(nodes: u64) -> Runs {
@@ -41,11 +38,6 @@ fn production(nodes: u64) -> Runs {
 }
 
 impl Runs {
-    /// `cargo xtask sim` repeats these runs without `--eager`.
-    fn saving_messages(self) -> Self {
-        Self { run, ..self }
-    }
-
     /// `cargo xtask sim --follower-reads` repeats these runs.
     fn with_follower_reads(mut self) -> Self {
         self.run = run_with_follower_reads;
@@ -145,25 +137,24 @@ fn three_nodes_agree_and_keep_acknowledged_records() {
 /// continue alone later.
 #[test]
 fn a_pair_stays_awake_until_it_has_ended_a_takeover() {
-    let runs = runs(Pairs, 3, Plan::WITHOUT_END).saving_messages();
+    let runs = runs(Pairs, 3, Plan::WITHOUT_END);
     runs.reach(&[38], &["replicas take over", "rests in term"]);
 }
 
 /// After a copy of segments, every checkpoint failed because the active segment had no file yet.
 #[test]
 fn a_checkpoint_creates_the_file_that_its_thread_writes() {
-    let runs = runs(Compaction, 3, Plan::WITHOUT_END).saving_messages();
+    let runs = runs(Compaction, 3, Plan::WITHOUT_END);
     search("a replica copies segments", [222], |seed| {
         segment_copies(&runs.traced().check(seed)) > 0
     });
 }
 
-/// Seeds 5 and 10 have nodes of both kinds.
 #[test]
-fn leaders_that_save_messages_survive_every_workload() {
+fn cluster_survives_every_workload() {
     for (seed, workload) in (1..).zip(Workload::ALL) {
         let nodes = if workload == Balance { 4 } else { 3 };
-        runs(workload, nodes, 2).saving_messages().check(seed);
+        runs(workload, nodes, 2).check(seed);
     }
 }
 
@@ -420,7 +411,7 @@ fn leader_with_full_disk_survives_a_leadership_transfer() {
 
 #[test]
 fn same_seed_gives_the_same_trace() {
-    let runs = runs(Mixed, 3, 4).saving_messages().traced();
+    let runs = runs(Mixed, 3, 4).traced();
     let (one, two) = (runs.check(3), runs.check(3));
     assert!(one.trace.text().lines().count() > 50);
     assert_eq!(one.trace.text(), two.trace.text());
@@ -595,18 +586,14 @@ fn node_that_is_bypassed_in_a_later_start_is_given_up() {
 #[test]
 fn node_that_is_bypassed_in_another_partition_is_given_up() {
     let events = ["shows a rollback", "has diverged", "is given up"];
-    production(3)
-        .saving_messages()
-        .reach(&[790_001_933], &events);
+    production(3).reach(&[790_001_933], &events);
 }
 
 /// A node was restored to when it had just been bypassed, which the operator had forgotten.
 #[test]
 fn node_that_an_old_backup_makes_bypassed_is_given_up() {
     let events = ["shows a rollback", "has diverged", "is given up"];
-    production(3)
-        .saving_messages()
-        .reach(&[830_001_718], &events);
+    production(3).reach(&[830_001_718], &events);
 }
 
 /// A node was restored to before it shared a partition with a node that then bypassed it. It sent
@@ -614,9 +601,7 @@ fn node_that_an_old_backup_makes_bypassed_is_given_up() {
 #[test]
 fn restored_node_reports_to_a_node_that_it_does_not_know() {
     let events = ["# is restored", "# notes: reports to the unlinked node"];
-    production(4)
-        .saving_messages()
-        .reach(&[790_008_129], &events);
+    production(4).reach(&[790_008_129], &events);
 }
 
 /// A node was restored to before an unclean election. Its new replica was created only after the old
@@ -624,9 +609,7 @@ fn restored_node_reports_to_a_node_that_it_does_not_know() {
 #[test]
 fn replica_that_replaces_a_restored_one_is_held() {
     let events = ["# is backed up", "has elected", "# is restored"];
-    production(4)
-        .saving_messages()
-        .reach(&[800_004_026], &events);
+    production(4).reach(&[800_004_026], &events);
 }
 
 /// An election salvaged the kept folder of a replaced replica. The reader raised a false alarm at the
@@ -634,9 +617,7 @@ fn replica_that_replaces_a_restored_one_is_held() {
 #[test]
 fn reader_accepts_the_gap_of_a_flipped_bit_in_a_kept_folder() {
     let events = ["a bit flips", "is no longer used", "that are lost"];
-    production(3)
-        .saving_messages()
-        .reach(&[830_001_044], &events);
+    production(3).reach(&[830_001_044], &events);
 }
 
 /// A bit flipped in a deleted record of the leader's oldest segment. The scrub skipped it, and a new
@@ -648,9 +629,7 @@ fn damage_below_the_log_start_offset_is_repaired() {
         "# notes: the scrub finds damage below the log start offset",
         "was repaired",
     ];
-    production(5)
-        .saving_messages()
-        .reach(&[831_000_665], &events);
+    production(5).reach(&[831_000_665], &events);
 }
 
 /// A flipped bit made a batch transactional for the next start, so the replica's last stable offset
@@ -688,9 +667,7 @@ fn sole_voter_with_a_flipped_bit_may_leave_its_partition_offline() {
         "# leaves out",
         "alone, and cannot open it",
     ];
-    production(2)
-        .saving_messages()
-        .reach(&[840_006_624], &events);
+    production(2).reach(&[840_006_624], &events);
 }
 
 /// Only a learner had the entry that would promote it, and its leader was restored. The checks
@@ -703,9 +680,7 @@ fn election_ends_the_wait_of_a_restored_voter_for_a_learner() {
         "has elected",
         "continues without 0 acknowledged batches",
     ];
-    production(5)
-        .saving_messages()
-        .reach(&[880_001_567], &events);
+    production(5).reach(&[880_001_567], &events);
 }
 
 /// A node that was given up copied the metadata's snapshot for longer than it may stall. So it
@@ -717,9 +692,7 @@ fn node_that_copies_a_snapshot_is_not_stranded() {
         "# restarts itself",
         "# notes: __cluster_metadata-0",
     ];
-    production(3)
-        .saving_messages()
-        .reach(&[830_004_792], &events);
+    production(3).reach(&[830_004_792], &events);
 }
 
 /// The leader of an idle partition went from three voters to two, of which one had just lost its
@@ -758,9 +731,7 @@ fn reader_accepts_the_gaps_of_a_discarded_log_that_is_salvaged() {
         "has elected",
         "that are lost",
     ];
-    production(3)
-        .saving_messages()
-        .reach(&[841_003_701], &events);
+    production(3).reach(&[841_003_701], &events);
 }
 
 /// A deletion kept an heir's high watermark above records that the election had discarded. A
@@ -807,12 +778,8 @@ fn only_replica_deletes_records_without_space_for_a_producer_snapshot() {
 #[test]
 fn salvage_lacks_only_deleted_records_between_an_old_folder_and_a_borrowed_log() {
     let events = ["delete records", "has elected", "that are lost"];
-    production(2)
-        .saving_messages()
-        .reach(&[885_001_992], &events);
-    production(3)
-        .saving_messages()
-        .reach(&[885_002_365], &events);
+    production(2).reach(&[885_001_992], &events);
+    production(3).reach(&[885_002_365], &events);
 }
 
 #[test]

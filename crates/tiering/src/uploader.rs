@@ -143,12 +143,6 @@ impl Uploader {
         &self.folder
     }
 
-    /// Whether the bucket is known to hold only what is committed.
-    #[must_use]
-    pub fn is_tidy(&self) -> bool {
-        !self.needs_sweep && self.change.is_none() && self.garbage.is_empty()
-    }
-
     /// The next action, if any. An action whose result is never reported is repeated, or cleaned up
     /// by a sweep.
     ///

@@ -228,15 +228,6 @@ impl<D: Disk> Adoption<D> {
         Ok(truncation)
     }
 
-    pub fn take(
-        &mut self,
-        segment: &ForeignSegment,
-        recovery_point: Option<Offset>,
-        throttle: &mut dyn FnMut(u64),
-    ) -> Result<Option<(u64, String)>, AdoptError> {
-        self.add_segment(segment, recovery_point, throttle)
-    }
-
     /// Continues the log at `base`, leaving an offset gap if needed.
     fn advance_to(&mut self, base: Offset) -> Result<(), AdoptError> {
         if base < self.next_offset {

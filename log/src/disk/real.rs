@@ -52,10 +52,6 @@ impl RealDisk {
         }
     }
 
-    pub fn spread(log_dirs: LogDirs) -> Self {
-        Self::with_log_dirs(log_dirs)
-    }
-
     /// Sets [`Thresholds::producers_max`].
     #[must_use]
     pub fn with_producers_max(mut self, count: usize) -> Self {

@@ -105,10 +105,6 @@ impl<D: Disk> IncomingLog<D> {
         self.next.filter(|_| !self.is_writing)
     }
 
-    pub fn wanted(&self) -> Option<FilePosition> {
-        self.next_request()
-    }
-
     /// Whether a chunk write is in flight.
     #[must_use]
     pub fn is_writing(&self) -> bool {
@@ -119,10 +115,6 @@ impl<D: Disk> IncomingLog<D> {
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.next.is_none() && !self.is_writing
-    }
-
-    pub fn is_whole(&self) -> bool {
-        self.is_complete()
     }
 
     /// Accepts a chunk of a file of `total` bytes and returns the write for an I/O thread. Returns
@@ -162,15 +154,6 @@ impl<D: Disk> IncomingLog<D> {
         })
     }
 
-    pub fn take(
-        &mut self,
-        location: &FilePosition,
-        total: u64,
-        bytes: Bytes,
-    ) -> Option<ChunkWrite<D>> {
-        self.accept_chunk(location, total, bytes)
-    }
-
     /// Handles the result of a chunk write.
     ///
     /// # Errors
@@ -185,10 +168,6 @@ impl<D: Disk> IncomingLog<D> {
         self.next = written.next;
         self.update_next();
         Ok(())
-    }
-
-    pub fn arrived(&mut self, written: ChunkWritten) -> Result<(), IncomingError> {
-        self.on_written(written)
     }
 
     /// The initial state of the received log. Obsolete files are deleted with its first checkpoint.

@@ -29,8 +29,7 @@ pub(super) enum Record {
     CleanShutdown,
     /// The manifest is in use again.
     Opened,
-    /// Whether the write cache may have acknowledged entries. Releases before 0.5.0 would ignore
-    /// those, and refuse this record. It is removed by a rewrite, so `false` is never stored.
+    /// Whether the write cache may have acknowledged entries.
     CacheInUse(bool),
 }
 
@@ -54,8 +53,7 @@ impl Record {
             Self::Checkpoint(up_to) => (3, up_to.0, &[]),
             Self::CleanShutdown => (4, 0, &[]),
             Self::Opened => (5, 0, &[]),
-            Self::CacheInUse(true) => (6, 0, &[]),
-            Self::CacheInUse(false) => return,
+            Self::CacheInUse(is_in_use) => (6, u64::from(!is_in_use), &[]),
         };
         out.put_u8(kind);
         out.put_u64(number);
@@ -75,7 +73,7 @@ impl Record {
             3 => Some(Self::Checkpoint(BlockSequence(number))),
             4 => Some(Self::CleanShutdown),
             5 => Some(Self::Opened),
-            6 => Some(Self::CacheInUse(true)),
+            6 => Some(Self::CacheInUse(number == 0)),
             _ => None,
         }
     }

@@ -10,18 +10,13 @@
 
 use crate::checksum::crc32c;
 use crate::fields::{Fields, PutFields};
+use crate::old_data::{SINGLE_COPY_ALIGNMENT, SINGLE_COPY_MAGIC};
 
 pub(super) const HEADER_BYTES: usize = 24;
-
-/// Single-copy commits are padded to a multiple of this size.
-const ALIGNMENT: usize = 8;
 
 /// Each copy is padded to a multiple of this size, so that one lost page cannot affect both.
 const COPY_ALIGNMENT: usize = 4096;
 const MAGIC: u32 = u32::from_le_bytes(*b"thM2");
-
-/// Marks the single-copy commits of an earlier version.
-const MAGIC_SINGLE_COPY: u32 = u32::from_le_bytes(*b"thMf");
 
 /// A frame found in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +56,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Frame<'_>> {
     let mut fields = Fields(bytes);
     let (alignment, copies) = match fields.u32()? {
         MAGIC => (COPY_ALIGNMENT, 2),
-        MAGIC_SINGLE_COPY => (ALIGNMENT, 1),
+        SINGLE_COPY_MAGIC => (SINGLE_COPY_ALIGNMENT, 1),
         _ => return None,
     };
 
@@ -101,6 +96,6 @@ pub(super) fn find(bytes: &[u8], last: Option<u64>) -> Option<Frame<'_>> {
 /// Whether a whole frame after `sequence` begins anywhere in `bytes`.
 pub(super) fn has_later_frame(bytes: &[u8], sequence: u64) -> bool {
     (0..bytes.len())
-        .step_by(ALIGNMENT)
+        .step_by(SINGLE_COPY_ALIGNMENT)
         .any(|at| decode(&bytes[at..]).is_some_and(|frame| frame.sequence > sequence))
 }

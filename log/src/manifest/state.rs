@@ -62,7 +62,9 @@ impl Records {
         for (id, group) in &self.groups {
             Record::Group(*id, group.clone()).encode(&mut body);
         }
-        Record::CacheInUse(self.is_cache_in_use).encode(&mut body);
+        if self.is_cache_in_use {
+            Record::CacheInUse(true).encode(&mut body);
+        }
         Record::Checkpoint(self.checkpoint).encode(&mut body);
         if self.clean_shutdown {
             Record::CleanShutdown.encode(&mut body);

@@ -188,25 +188,16 @@ impl<D: Disk> Manifest<D> {
     /// # Panics
     /// As [`Self::prepare`].
     pub fn commit(&mut self, changes: &[ManifestChange]) -> io::Result<()> {
-        let write = self.prepare(changes);
+        let write = self.prepare(changes, self.has_cache_mark());
         self.committed(write.perform())
     }
 
-    /// Prepares a commit for an I/O thread.
+    /// Prepares a commit for an I/O thread. It also sets or removes the mark which says that the
+    /// write cache may have the only copy of acknowledged entries.
     ///
     /// # Panics
     /// If another one is not [committed](Self::committed) yet, or the manifest has failed.
-    pub fn prepare(&mut self, changes: &[ManifestChange]) -> ManifestWrite<D> {
-        self.start(changes.iter().map(Record::from).collect())
-    }
-
-    /// Like [`Self::prepare`], and also sets or removes the mark that keeps releases without a
-    /// write cache from opening the directory.
-    pub fn prepare_with_cache_mark(
-        &mut self,
-        changes: &[ManifestChange],
-        is_marked: bool,
-    ) -> ManifestWrite<D> {
+    pub fn prepare(&mut self, changes: &[ManifestChange], is_marked: bool) -> ManifestWrite<D> {
         let mark = (is_marked != self.has_cache_mark()).then_some(Record::CacheInUse(is_marked));
         let records = mark.into_iter().chain(changes.iter().map(Record::from));
         self.start(records.collect())
@@ -230,8 +221,7 @@ impl<D: Disk> Manifest<D> {
         }
         // Every commit is stored twice.
         let content = u64::try_from(2 * self.records.bytes()).expect("a length fits 64 bits");
-        let removes_mark = matches!(records.first(), Some(Record::CacheInUse(false)));
-        if removes_mark || self.end > self.bytes_min.max(MANIFEST_SLACK * content) {
+        if self.end > self.bytes_min.max(MANIFEST_SLACK * content) {
             let mut all = self.records.clone();
             for record in &records {
                 all.apply(record.clone());

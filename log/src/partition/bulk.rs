@@ -13,8 +13,7 @@ use thalweg_model::Offset;
 use thalweg_model::defect::{self, Defect};
 
 use super::log::DirSync;
-use super::{Caching, LogState, PartitionLog, RangeWrite};
-use crate::aligned::AlignedBuf;
+use super::{LogState, PartitionLog, RangeWrite};
 use crate::disk::{Disk, DiskFile};
 use crate::limits::UNNAMED_SEGMENTS_MAX;
 use crate::segment::{FileKind, Segment};
@@ -51,20 +50,10 @@ pub struct BulkWritten {
 
 impl<D: Disk> BulkWrite<D> {
     /// Performs and syncs all writes. A failed write is not durable and does not affect the others.
-    /// The buffer is not used.
     ///
     /// # Errors
     /// A sync failed: see [`Disk`].
-    #[expect(clippy::needless_pass_by_value, reason = "a write is performed once")]
-    pub fn perform_all(
-        writes: Vec<Self>,
-        _buffer: &mut AlignedBuf,
-    ) -> io::Result<Vec<BulkWritten>> {
-        Self::write_and_sync(&writes)
-    }
-
-    /// As [`Self::perform_all`].
-    pub fn write_and_sync(writes: &[Self]) -> io::Result<Vec<BulkWritten>> {
+    pub fn perform_all(writes: &[Self]) -> io::Result<Vec<BulkWritten>> {
         // The device gets all writes before the first sync. The syncs then find little to wait for,
         // so the kernel can merge their commits and cache flushes.
         let results: Vec<_> = writes.iter().map(Self::start).collect();
@@ -155,7 +144,7 @@ impl<D: Disk> PartitionLog<D> {
     /// Prepares a write that makes all current entries durable; pass its result to
     /// [`Self::bulk_written`]. `None` unless the log [accepts bulk writes](Self::takes_bulk) and its
     /// files can be kept open.
-    pub fn bulk_write(&mut self, _caching: Caching) -> Option<BulkWrite<D>> {
+    pub fn bulk_write(&mut self) -> Option<BulkWrite<D>> {
         if !self.takes_bulk() || !self.takes_range_writes() {
             return None;
         }

@@ -5,7 +5,6 @@ use std::io;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use thalweg_model::Now;
 
 use super::log::DirSync;
 use super::{AppendError, LogState, ObsoleteFile, PartitionLog, ProducerBase, RangeWrite};
@@ -71,7 +70,7 @@ impl<D: Disk> PartitionLog<D> {
     ///
     /// # Errors
     /// As [`Self::checkpoint`].
-    pub fn close(mut self, _now: Now) -> Result<Checkpoint<D>, AppendError> {
+    pub fn close(mut self) -> Result<Checkpoint<D>, AppendError> {
         let (checkpoint, _) = self.checkpoint_to(Depth::Complete)?;
         self.files.close_all();
         Ok(checkpoint)

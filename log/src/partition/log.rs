@@ -195,10 +195,6 @@ impl<D: Disk> PartitionLog<D> {
         &self.files
     }
 
-    pub fn home(&self) -> &PartitionFiles<D> {
-        self.files()
-    }
-
     /// See [`Disk::is_short_of_files`].
     #[must_use]
     pub fn is_short_of_files(&self) -> bool {

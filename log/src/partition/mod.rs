@@ -51,7 +51,7 @@ pub use entries::{EntriesRead, EntryMeta, StoredEntry};
 pub use error::{AppendError, OpenError, ReadError, RecoverError};
 pub use log::{PartitionLog, SegmentInfo};
 pub use mirror::{Mirroring, Promotion};
-pub use range_write::{Caching, RangeWrite, RangeWritten};
+pub use range_write::RangeWrite;
 pub use read::{Extent, LogRead};
 pub use recover::{Recovered, RecoveredEntry};
 pub use regroup::TermsAt;

@@ -9,19 +9,9 @@ use std::sync::{Arc, OnceLock};
 
 use super::PartitionLog;
 use super::pending_write::PendingWrite;
-use crate::aligned::AlignedBuf;
 use crate::disk::{DIRECT_ALIGNMENT, Disk, DiskFile};
 use crate::limits::{RESERVED_BYTES_MAX, RESERVED_FROM_BYTES, WRITE_BACK_BYTES_MIN};
 use crate::segment::{FileKind, IndexAppends};
-
-/// Whether written bytes should stay in the page cache. It has no effect, because all of them do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Caching {
-    /// A consumer is expected to read them.
-    Keep,
-    /// No reads are expected.
-    Skip,
-}
 
 /// A write of buffered bytes to the active segment.
 #[derive(Debug)]
@@ -31,17 +21,7 @@ pub struct RangeWrite<D: Disk> {
     pub(super) own: Arc<PendingWrite<D::File>>,
 }
 
-/// Shows that a [`RangeWrite`] has ended. The log knows its result.
-#[derive(Debug)]
-pub struct RangeWritten(());
-
 impl<D: Disk> RangeWrite<D> {
-    /// Writes the range, unless the log has done so meanwhile. The buffer is not used.
-    pub fn perform(self, _buffer: &mut AlignedBuf) -> RangeWritten {
-        self.write_back();
-        RangeWritten(())
-    }
-
     /// Writes the range, and starts its write-back if it is long. Dirty pages cannot be reclaimed,
     /// and a checkpoint that flushed them all at once would delay the journal.
     pub fn write_back(&self) {
@@ -59,12 +39,6 @@ impl<D: Disk> RangeWrite<D> {
         let mut writes = self.earlier.iter().chain([&self.own]);
         let result = writes.try_for_each(|write| write.complete());
         result.map_err(|error| io::Error::new(error.kind(), error.to_string()))
-    }
-
-    /// Whether it bypasses the page cache, which no write does.
-    #[must_use]
-    pub fn is_direct(&self) -> bool {
-        false
     }
 }
 
@@ -101,13 +75,13 @@ impl<D: Disk> PartitionLog<D> {
         waiting > 0 && waiting >= u64::from(self.config.write_behind_bytes)
     }
 
-    /// Prepares a write of the buffered bytes up to a block boundary; pass its result to
-    /// [`Self::range_written`]. `None` if there is nothing to write or a write is in flight. If file
-    /// descriptors are short, this call writes the bytes itself.
+    /// Prepares a write of the buffered bytes up to a block boundary; [`Self::collect_writes`]
+    /// follows it. `None` if there is nothing to write or a write is in flight. If file descriptors
+    /// are short, this call writes the bytes itself.
     ///
     /// # Errors
     /// The segment's file cannot be opened or written.
-    pub fn range_write(&mut self, _caching: Caching) -> io::Result<Option<RangeWrite<D>>> {
+    pub fn range_write(&mut self) -> io::Result<Option<RangeWrite<D>>> {
         let target_bytes = u64::from(self.config.write_behind_bytes);
         // End a long range at a multiple of the target size, to avoid an extra write for the
         // remainder.
@@ -198,15 +172,5 @@ impl<D: Disk> PartitionLog<D> {
         let step = 1 << ahead.ilog2();
         active.reserved_bytes = ((write.end + ahead) / step * step).min(segment_bytes);
         start..active.reserved_bytes
-    }
-
-    pub fn stretch(&mut self) -> io::Result<Option<RangeWrite<D>>> {
-        self.range_write(Caching::Skip)
-    }
-
-    /// Handles the end of a range write. After a failure, the next append retries the write and
-    /// reports any error.
-    pub fn range_written(&mut self, _written: RangeWritten) {
-        self.collect_writes();
     }
 }

@@ -8,6 +8,7 @@ use thalweg_model::{LeaderEpoch, LogIndex, Offset, Term, Timestamp};
 use super::{EntryId, LogState, Mirroring, ObsoleteFile, Pass, ProducerBase, Tier, TierState};
 use crate::epochs::EpochStart;
 use crate::index::{EntryRecord, FixedEntry};
+use crate::old_data::STATE_WITHOUT_PASSES;
 use crate::segment::{Compacted, SegmentId, SegmentState};
 
 /// The encoded state is malformed.
@@ -15,7 +16,6 @@ use crate::segment::{Compacted, SegmentId, SegmentState};
 #[error("the state of a log is malformed")]
 pub struct LogStateError;
 
-const VERSION: u8 = 1;
 /// Followed by the passes of compaction.
 const WITH_PASSES: u8 = 2;
 /// Followed by the compaction passes and the tier state.
@@ -34,11 +34,10 @@ impl LogState {
             out.put_u8(MIRRORED);
             mirroring.encode(out);
         }
-        // Use the lowest version possible, so that earlier releases can read the state.
-        out.put_u8(match (&self.tier, self.passes.is_empty()) {
-            (Some(_), _) => WITH_TIER,
-            (None, false) => WITH_PASSES,
-            (None, true) => VERSION,
+        out.put_u8(if self.tier.is_some() {
+            WITH_TIER
+        } else {
+            WITH_PASSES
         });
 
         for offset in [self.log_start, self.next_offset] {
@@ -86,10 +85,6 @@ impl LogState {
             if let Some(folder) = folder {
                 out.put_u32(folder);
             }
-        }
-
-        if self.passes.is_empty() && self.tier.is_none() {
-            return;
         }
 
         put_count(out, self.passes.len());
@@ -255,7 +250,7 @@ fn decode(rest: &mut Bytes) -> Option<LogState> {
         MIRRORED => (Some(Mirroring::decode(rest)?), rest.try_get_u8().ok()?),
         version => (None, version),
     };
-    if ![VERSION, WITH_PASSES, WITH_TIER].contains(&version) {
+    if ![STATE_WITHOUT_PASSES, WITH_PASSES, WITH_TIER].contains(&version) {
         return None;
     }
 

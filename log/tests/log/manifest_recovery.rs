@@ -97,13 +97,13 @@ on_both_disks! {
         assert!(!clean(), "the second opening follows a crash");
     }
 
-    fn cache_mark_survives_rewrites_and_leaves_no_trace_when_it_is_removed(disk, home) {
+    fn cache_mark_survives_rewrites_until_it_is_removed(disk, home) {
         let groups: Vec<_> = (0..3).map(put).collect();
         let write_all = |name: &str, marks: &[bool]| {
             let dir = home.join(name);
             for &is_marked in marks {
                 let (mut manifest, _) = Manifest::open(disk, &dir).unwrap();
-                let write = manifest.prepare_with_cache_mark(&groups, is_marked);
+                let write = manifest.prepare(&groups, is_marked);
                 manifest.committed(write.perform()).unwrap();
             }
             Manifest::open(disk, &dir).unwrap().0
@@ -114,14 +114,8 @@ on_both_disks! {
         (0..10).for_each(|_| marked.commit(&groups).unwrap());
         assert!(write_all("marked", &[]).has_cache_mark());
 
-        // An older release refuses the file if any of its commits has the record.
-        let record = [6, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
         for (name, marks) in [("kept", [true, true]), ("removed", [true, false])] {
             assert_eq!(write_all(name, &marks).has_cache_mark(), marks[1]);
-            let file = disk.open(&home.join(name).join("manifest"), OpenMode::Read).unwrap();
-            let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
-            file.read_exact_at(&mut bytes, 0).unwrap();
-            assert_eq!(bytes.windows(record.len()).any(|it| it == record), marks[1]);
         }
     }
 

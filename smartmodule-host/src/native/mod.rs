@@ -183,10 +183,6 @@ impl Native {
         matches!(self.operation, Operation::Dedup(_))
     }
 
-    pub fn remembers(&self) -> bool {
-        self.is_stateful()
-    }
-
     pub(crate) fn required_look_back(&self) -> Option<LookBack> {
         match &self.operation {
             Operation::Dedup(dedup) => Some(dedup.required_look_back()),

@@ -14,7 +14,7 @@ use crate::bucket::{Behavior, Bucket};
 use crate::commands::run_ok;
 use crate::harness::{Broker, Client, batch, next_port};
 use crate::moving_clock::moving_clock;
-use crate::old_data::unpack;
+use crate::old_data::{stored, tar, unpack};
 
 /// Appends records and waits until all but the active segment's are only in the bucket.
 fn upload(client: &mut Client, from: i64, to: i64) {
@@ -22,11 +22,26 @@ fn upload(client: &mut Client, from: i64, to: i64) {
     assert!(eventually(|| offset_at(client, EARLIEST_LOCAL) >= to - 16));
 }
 
-fn has_no_removal_notes(dir: &TempDir) -> bool {
-    fs::read_dir(dir.path().join("tiered-removals"))
-        .unwrap()
-        .count()
-        == 0
+/// Turns tiering off and has the topic's objects deleted.
+fn end_tiering(client: &mut Client) {
+    for (name, value) in [
+        ("remote.log.delete.on.disable", "true"),
+        ("remote.storage.enable", "false"),
+    ] {
+        assert_eq!(client.set_config(2, TOPIC, name, value), 0);
+    }
+    assert!(eventually(|| offset_at(client, EARLIEST) > 0));
+}
+
+/// Extracts a stored data directory, and moves its folder `objects/` into the bucket.
+fn unpack_with_objects(name: &str, dir: &TempDir, bucket: &Bucket) {
+    unpack(name, dir.path());
+    let objects = dir.path().join("objects");
+    for file in fs::read_dir(&objects).unwrap().map(Result::unwrap) {
+        let name = file.file_name().to_string_lossy().replace('+', "/");
+        bucket.edit(|all| all.extend([(name, fs::read(file.path()).unwrap())]));
+    }
+    fs::remove_dir_all(objects).unwrap();
 }
 
 fn assert_kept(bucket: &Bucket, objects: &[String]) {
@@ -44,7 +59,7 @@ fn a_removal_note_whose_proposal_was_lost_deletes_no_live_object() {
     assert!(eventually(|| bucket.matches_manifest()));
     broker.kill();
 
-    // Simulate a crash between writing the removal note and committing the removal.
+    // Release 0.6.0 has crashed between writing the removal note and committing the removal.
     let list = bucket.all().pop().unwrap();
     let (folder, id) = list["kafka/".len()..].split_once("list.").unwrap();
     let notes = dir.path().join("tiered-removals");
@@ -58,9 +73,65 @@ fn a_removal_note_whose_proposal_was_lost_deletes_no_live_object() {
     let segments = bucket.names(".segment");
     let broker = start(&dir, &bucket);
     upload(&mut broker.connect(), 80, 160);
-    assert!(eventually(|| has_no_removal_notes(&dir)));
+    assert!(eventually(|| !notes.exists() && bucket.matches_manifest()));
     assert_kept(&bucket, &segments);
     assert_records(&mut broker.connect(), 0, 160);
+}
+
+/// Leaves the objects of a deleted topic, and of its successor whose tiering was turned off.
+fn record_pending_removals(release: &str) {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    bucket.set_behavior(Behavior::DeniesDelete);
+    let broker = start(&dir, &bucket);
+    let (mut client, configs) = (
+        broker.connect(),
+        [SMALL, &[("retention.ms", "-1")]].concat(),
+    );
+    assert_eq!(create(&mut client, &configs), 0);
+    upload(&mut client, 0, 48);
+    run_ok(&broker, &["topic", "delete", TOPIC], b"");
+    assert_eq!(create(&mut client, &configs), 0);
+    upload(&mut client, 0, 48);
+    end_tiering(&mut client);
+    broker.kill();
+
+    let objects = dir.path().join("objects");
+    fs::create_dir(&objects).unwrap();
+    bucket.edit(|all| {
+        for (name, bytes) in all {
+            fs::write(objects.join(name.replace('/', "+")), bytes).unwrap();
+        }
+    });
+    let archive = stored(&format!("{release}-tiered-removals"), "tar.gz");
+    tar(&["--sparse", "-czf"], &archive, dir.path());
+}
+
+/// To record the directory again, set `THALWEG_KEEP_DATA=0.6.0` and `THALWEG_BIN` to that release.
+#[test]
+fn removals_that_a_single_node_has_noted_in_files_are_completed() {
+    if let Ok(release) = std::env::var("THALWEG_KEEP_DATA") {
+        return record_pending_removals(&release);
+    }
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    unpack_with_objects("0.6.0-tiered-removals", &dir, &bucket);
+    make_owner(&dir);
+    let notes = dir.path().join("tiered-removals");
+    assert_eq!(fs::read_dir(&notes).unwrap().count(), 2);
+
+    // The metadata log alone has the removals when the bucket allows them.
+    bucket.set_behavior(Behavior::DeniesDelete);
+    let (objects, broker) = (bucket.all(), start(&dir, &bucket));
+    assert!(eventually(|| !notes.exists()));
+    broker.kill();
+    assert_kept(&bucket, &objects);
+    bucket.set_behavior(Behavior::Healthy);
+    let broker = start(&dir, &bucket);
+    assert!(eventually(|| bucket.all().is_empty()), "{:?}", bucket.all());
+
+    let mut client = broker.connect();
+    let first = offset_at(&mut client, EARLIEST);
+    fill(&mut client, 48, 52);
+    assert_records(&mut client, first, 52);
 }
 
 #[test]
@@ -72,15 +143,7 @@ fn pending_deletes_of_a_topic_spare_its_successor() {
     upload(&mut client, 0, 80);
 
     bucket.set_behavior(Behavior::DeniesDelete);
-    assert_eq!(
-        client.set_config(2, TOPIC, "remote.log.delete.on.disable", "true"),
-        0
-    );
-    assert_eq!(
-        client.set_config(2, TOPIC, "remote.storage.enable", "false"),
-        0
-    );
-    assert!(eventually(|| offset_at(&mut client, EARLIEST) > 0));
+    end_tiering(&mut client);
     run_ok(&broker, &["topic", "delete", TOPIC], b"");
     assert_eq!(create(&mut client, SMALL), 0);
     upload(&mut client, 0, 48);
@@ -88,9 +151,7 @@ fn pending_deletes_of_a_topic_spare_its_successor() {
 
     bucket.set_behavior(Behavior::Healthy);
     let broker = start(&dir, &bucket);
-    assert!(eventually(
-        || has_no_removal_notes(&dir) && bucket.matches_manifest()
-    ));
+    assert!(eventually(|| bucket.matches_manifest()));
     assert_records(&mut broker.connect(), 0, 48);
 }
 
@@ -258,13 +319,7 @@ fn old_directory_copy_reads_its_records_and_spares_newer_objects() {
 #[test]
 fn a_topic_that_a_repair_renames_keeps_its_objects() {
     let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
-    unpack("0.2.0-expired-tiered", dir.path());
-    let objects = dir.path().join("objects");
-    for file in fs::read_dir(&objects).unwrap().map(Result::unwrap) {
-        let name = file.file_name().to_string_lossy().replace('+', "/");
-        bucket.edit(|all| all.extend([(name, fs::read(file.path()).unwrap())]));
-    }
-    fs::remove_dir_all(objects).unwrap();
+    unpack_with_objects("0.2.0-expired-tiered", &dir, &bucket);
     let segments = bucket.names(".segment");
     let mut repair = Command::new(env!("CARGO_BIN_EXE_thalweg"));
     repair.args(["repair", "--data"]).arg(dir.path());

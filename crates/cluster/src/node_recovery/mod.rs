@@ -97,7 +97,7 @@ impl Recovery {
             (Event::Tick, _) => actions = self.on_tick(shard, follower, now),
             (Event::TakeoverCheck, Some(follower)) => {
                 let not_awaited = self.guard.dispensable(now.tick);
-                let takeovers = sole_voter::act_without(shard, follower, &not_awaited, now);
+                let takeovers = sole_voter::act(shard, follower, &not_awaited, now);
                 if takeovers.started > 0 {
                     actions.push(Action::Report(Notice::TookOver(takeovers.started)));
                 }

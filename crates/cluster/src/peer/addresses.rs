@@ -5,7 +5,7 @@
 const ADDRESSES_MAX: usize = 128;
 
 /// Hashes of a node's own address and of those in its quorum settings. Empty if it has no such
-/// settings, or runs a release that sends none.
+/// settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Addresses(pub(super) Vec<u64>);
 

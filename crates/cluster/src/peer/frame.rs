@@ -98,10 +98,6 @@ impl Outgoing {
         Self::seal(Kind::Tell, head, payload)
     }
 
-    pub fn telling(subject: Subject, payload: Bytes) -> Self {
-        Self::notification(subject, payload)
-    }
-
     /// A request, with a correlation id that its response repeats.
     #[must_use]
     pub fn request(subject: Subject, id: u64, payload: Bytes) -> Self {
@@ -109,10 +105,6 @@ impl Outgoing {
         head.put_u16(subject.0);
         head.put_u64(id);
         Self::seal(Kind::Ask, head, payload)
-    }
-
-    pub fn asking(subject: Subject, id: u64, payload: Bytes) -> Self {
-        Self::request(subject, id, payload)
     }
 
     /// A response. It has no payload if the subject has no handler.
@@ -226,7 +218,7 @@ impl Incoming {
             return Ok(Ok(Self::Other(extent.take(buffer))));
         } else if extent.end <= COPIED_BYTES_MAX {
             let body = Bytes::copy_from_slice(&buffer[extent.head_end..extent.end]);
-            let decoded = PeerMessage::decode_slice(&buffer[FIXED_BYTES..extent.head_end], body);
+            let decoded = PeerMessage::decode(&buffer[FIXED_BYTES..extent.head_end], body);
             buffer.advance(extent.end);
             decoded?
         } else {

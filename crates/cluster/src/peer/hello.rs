@@ -17,7 +17,10 @@ use crate::message::uuid;
 pub const MAGIC: &[u8; 8] = b"THALWEG\n";
 
 /// The lowest and highest peer protocol version that this release supports.
-const VERSIONS: (u32, u32) = (1, 1);
+///
+/// A release that stops supporting its predecessors raises the lowest. Version 2 is that of release
+/// 0.7.0. All releases before it say 1, so the broker has to tell 0.6.0 from the earlier ones.
+const VERSIONS: (u32, u32) = (1, 2);
 
 /// Longest hello: it holds only ids and a short error message.
 pub const HELLO_BYTES_MAX: usize = 4 << 10;
@@ -53,7 +56,7 @@ pub enum HelloError {
     NoNode,
     /// The nodes have no protocol version in common.
     #[error(
-        "node {node} supports versions {first} to {last} of the peer protocol, and this one {} to {}: upgrade the older one",
+        "node {node} supports versions {first} to {last} of the peer protocol, and this one {} to {}: upgrade through each release in between, or stop all nodes and start them on the newer one",
         VERSIONS.0,
         VERSIONS.1
     )]
@@ -65,6 +68,12 @@ pub enum HelloError {
         /// The highest version that it supports.
         last: u32,
     },
+    /// The peer's release is older than the one from which a rolling upgrade starts.
+    #[error(
+        "node {0} runs a release before 0.6.0, which cannot be in one cluster with {release}: upgrade all nodes to 0.6.0 first, or stop all nodes and start them on {release}",
+        release = env!("CARGO_PKG_VERSION")
+    )]
+    TooOld(BrokerId),
     /// The peer rejected the connection, for this reason.
     #[error("{0}")]
     Refused(String),
@@ -93,19 +102,12 @@ struct HelloProto {
     /// Why the responder rejects the connection; empty if it accepts.
     #[prost(string, tag = "9")]
     rejection: String,
-    /// See [`Addresses`]. Releases that do not know the field skip it.
+    /// See [`Addresses`].
     #[prost(fixed64, repeated, tag = "15")]
     addresses: Vec<u64>,
-    /// See [`Offer`].
+    /// See [`Hello::starts_tls`].
     #[prost(bool, tag = "31")]
     starts_tls: bool,
-}
-
-/// What a node offers for the rest of the connection. Earlier releases offer nothing.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Offer {
-    /// If both sides set this, a TLS handshake follows the hellos.
-    pub starts_tls: bool,
 }
 
 /// The handshake message.
@@ -115,9 +117,27 @@ pub struct Hello {
     pub identity: Identity,
     /// The purpose of the connection.
     pub purpose: Purpose,
+    /// The addresses in the sender's settings.
+    pub addresses: Addresses,
+    /// If both sides set this, a TLS handshake follows the hellos.
+    pub starts_tls: bool,
+    /// The highest version of the peer protocol that the sender supports.
+    pub version: u32,
 }
 
 impl Hello {
+    /// The hello of this release, without addresses or TLS.
+    #[must_use]
+    pub fn new(identity: Identity, purpose: Purpose) -> Self {
+        Self {
+            identity,
+            purpose,
+            addresses: Addresses::default(),
+            starts_tls: false,
+            version: VERSIONS.1,
+        }
+    }
+
     /// Encodes the hello with its magic and length. A non-empty `rejection` is the reason why the
     /// responder rejects the connection.
     ///
@@ -125,31 +145,11 @@ impl Hello {
     /// Never: all fields are bounded.
     #[must_use]
     pub fn encode(&self, rejection: &str) -> Vec<u8> {
-        self.encode_with(rejection, &Addresses::default())
-    }
-
-    /// As [`Self::encode`], with the addresses in the sender's settings.
-    ///
-    /// # Panics
-    /// Never: all fields are bounded.
-    #[must_use]
-    pub fn encode_with(&self, rejection: &str, addresses: &Addresses) -> Vec<u8> {
-        self.encode_with_offer(rejection, addresses, Offer::default())
-    }
-
-    /// As [`Self::encode_with`], with the sender's offer.
-    #[must_use]
-    pub fn encode_with_offer(
-        &self,
-        rejection: &str,
-        addresses: &Addresses,
-        offer: Offer,
-    ) -> Vec<u8> {
-        let Self { identity, purpose } = self;
+        let (identity, purpose) = (&self.identity, self.purpose);
         let cluster = identity.cluster.as_ref();
         let hello = HelloProto {
             version_first: VERSIONS.0,
-            version_last: VERSIONS.1,
+            version_last: self.version,
             node: identity.node.0,
             incarnation: identity.incarnation.as_bytes().to_vec(),
             directory: identity.directory.as_bytes().to_vec(),
@@ -161,8 +161,8 @@ impl Hello {
                 Purpose::Question => 2,
             },
             rejection: rejection.chars().take(1_000).collect(),
-            addresses: addresses.0.clone(),
-            starts_tls: offer.starts_tls,
+            addresses: self.addresses.0.clone(),
+            starts_tls: self.starts_tls,
         };
 
         let length = u16::try_from(hello.encoded_len()).expect("a hello fits 16 bits of length");
@@ -177,19 +177,6 @@ impl Hello {
     /// # Errors
     /// They are malformed, the peer rejects the connection, or it has no version in common.
     pub fn decode(bytes: &[u8]) -> Result<Self, HelloError> {
-        Self::decode_with(bytes).map(|(hello, _)| hello)
-    }
-
-    /// As [`Self::decode`], with the addresses in the sender's settings.
-    ///
-    /// # Errors
-    /// As [`Self::decode`].
-    pub fn decode_with(bytes: &[u8]) -> Result<(Self, Addresses), HelloError> {
-        Self::decode_with_offer(bytes).map(|(hello, addresses, _)| (hello, addresses))
-    }
-
-    /// As [`Self::decode_with`], with the sender's offer.
-    pub fn decode_with_offer(bytes: &[u8]) -> Result<(Self, Addresses, Offer), HelloError> {
         let hello = HelloProto::decode(bytes).map_err(|_malformed| HelloError::NoNode)?;
         if !hello.rejection.is_empty() {
             return Err(HelloError::Refused(hello.rejection));
@@ -221,14 +208,13 @@ impl Hello {
             _ => Purpose::Question,
         };
 
-        let offer = Offer {
+        Ok(Self {
+            identity,
+            purpose,
+            addresses: Addresses(hello.addresses),
             starts_tls: hello.starts_tls,
-        };
-        Ok((
-            Self { identity, purpose },
-            Addresses(hello.addresses),
-            offer,
-        ))
+            version: hello.version_last,
+        })
     }
 }
 
@@ -250,7 +236,7 @@ mod tests {
         }
     }
 
-    /// Version 1 as it was first written: every later release must read it.
+    /// The hello of all releases up to 0.6.0.
     const GOLDEN: &str = concat!(
         "5448414c5745470a0045",
         "0801",
@@ -269,14 +255,12 @@ mod tests {
             (None, Purpose::Question),
             (Some("clust"), Purpose::Lane(ConnectionClass::Bulk)),
         ] {
-            let identity = identity(cluster);
-            let bytes = Hello {
-                identity: identity.clone(),
-                purpose,
-            }
-            .encode("");
-            let hello = Hello::decode(&bytes[10..]).unwrap();
-            assert_eq!(hello, Hello { identity, purpose });
+            let hello = Hello {
+                version: 1,
+                ..Hello::new(identity(cluster), purpose)
+            };
+            let bytes = hello.encode("");
+            assert_eq!(Hello::decode(&bytes[10..]), Ok(hello));
             if cluster.is_some() {
                 let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
                 assert_eq!(hex, GOLDEN);
@@ -286,24 +270,36 @@ mod tests {
 
     #[test]
     fn addresses_follow_the_fields_of_version_1() {
+        let plain = Hello::new(
+            identity(Some("clust")),
+            Purpose::Lane(ConnectionClass::Bulk),
+        );
         let hello = Hello {
-            identity: identity(Some("clust")),
-            purpose: Purpose::Lane(ConnectionClass::Bulk),
+            addresses: Addresses::of(["a"]),
+            ..plain.clone()
         };
-        let addresses = Addresses::of(["a"]);
-        let bytes = hello.encode_with("", &addresses);
+        let bytes = hello.encode("");
         let field = [&[0x7a, 8][..], &0xaf63_dc4c_8601_ec8c_u64.to_le_bytes()].concat();
-        assert_eq!(bytes[10..], [&hello.encode("")[10..], &field].concat());
-        assert_eq!(Hello::decode_with(&bytes[10..]), Ok((hello, addresses)));
+        assert_eq!(bytes[10..], [&plain.encode("")[10..], &field].concat());
+        assert_eq!(Hello::decode(&bytes[10..]), Ok(hello));
+    }
+
+    #[test]
+    fn hello_states_its_versions_and_is_refused_without_a_common_one() {
+        let mut bytes = Hello::new(identity(None), Purpose::Question).encode("");
+        assert_eq!(bytes[10..14], [0x08, 1, 0x10, 2]);
+        (bytes[11], bytes[13]) = (3, 4);
+        let refusal = HelloError::Version {
+            node: 3,
+            first: 3,
+            last: 4,
+        };
+        assert_eq!(Hello::decode(&bytes[10..]), Err(refusal));
     }
 
     #[test]
     fn rejection_carries_its_reason() {
-        let bytes = Hello {
-            identity: identity(None),
-            purpose: Purpose::Question,
-        }
-        .encode("for a reason");
+        let bytes = Hello::new(identity(None), Purpose::Question).encode("for a reason");
         let error = Hello::decode(&bytes[10..]).unwrap_err();
         assert_eq!(error.to_string(), "for a reason");
     }

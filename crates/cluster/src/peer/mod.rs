@@ -7,7 +7,6 @@ mod hello;
 mod identity;
 
 pub use addresses::Addresses;
-pub use frame::{Frame, FrameContent, FrameError, Kind, Outgoing, Subject};
-pub use frame::{Incoming, ReplicaFrame};
-pub use hello::{ConnectionClass, HELLO_BYTES_MAX, Hello, HelloError, MAGIC, Offer, Purpose};
+pub use frame::{Frame, FrameContent, FrameError, Incoming, Kind, Outgoing, ReplicaFrame, Subject};
+pub use hello::{ConnectionClass, HELLO_BYTES_MAX, Hello, HelloError, MAGIC, Purpose};
 pub use identity::{ClusterName, Identity, Mismatch};

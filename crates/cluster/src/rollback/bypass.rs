@@ -58,7 +58,7 @@ impl Guard {
     }
 
     pub(super) fn compare_bypass(&mut self, from: BrokerId, status: &Status, now: Tick) {
-        if status.keeps_conflicts != Some(false) {
+        if status.keeps_conflicts {
             self.history.bypassed.remove(&from.0);
         }
         self.bypassed_by.remove(&from);

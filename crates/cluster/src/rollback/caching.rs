@@ -61,8 +61,6 @@ pub(super) struct CachePermits {
     permitted: StoredScope,
     /// How many entries were cached when `wanted` last changed.
     cached_before: u64,
-    /// The nodes whose last status came from a release without write caching.
-    incapable: BTreeSet<BrokerId>,
 }
 
 impl CachePermits {
@@ -71,11 +69,6 @@ impl CachePermits {
             cached_before: shard.cache_counts().0,
             ..Self::default()
         }
-    }
-
-    pub(super) fn on_status(&mut self, from: BrokerId, is_capable: bool) {
-        self.incapable.remove(&from);
-        self.incapable.extend((!is_capable).then_some(from));
     }
 
     pub(super) fn on_save_started(&mut self, scope: Option<&StoredScope>) {
@@ -114,14 +107,11 @@ impl Guard {
         }
     }
 
-    /// The caching replicas and the nodes in contact, unless one of those runs an older release.
+    /// The caching replicas and the nodes in contact, unless a live node has yet to report.
     fn wanted_scope<D: Disk>(&self, shard: &Shard<D>, now: Tick) -> StoredScope {
         let is_in_contact = |node: &BrokerId| self.is_in_contact(*node, now);
         let is_silent = |node| shard.is_node_live(node) && !self.has_status_from(node);
-        if shard.caching_groups().is_empty()
-            || self.cache_permits.incapable.iter().any(is_in_contact)
-            || shard.linked_nodes().any(is_silent)
-        {
+        if shard.caching_groups().is_empty() || shard.linked_nodes().any(is_silent) {
             return StoredScope::default();
         }
         let nodes = self.last_status.keys().copied().filter(is_in_contact);

@@ -105,7 +105,7 @@ impl Guard {
             // A node in the restored list may have returned since.
             own.retain(|node| status.given_up.contains(node));
         }
-        if status.was_given_up != Some(false) {
+        if status.was_given_up {
             own.retain(|&node| node != from.0);
         }
         if status.given_up.contains(&self.node.0) {

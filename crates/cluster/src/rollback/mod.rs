@@ -48,7 +48,7 @@ const CONNECT_MS: u64 = 600;
 /// The same for nodes that a reverted disk does not know of, which dial this one about once a second.
 const DIALLED_MS: u64 = 1_200;
 
-/// A node that sends heartbeats but no status for this long runs an older release.
+/// How long a running node has to send its status. One that responds may be unable to dial this one.
 const STATUS_TIMEOUT_MS: u64 = 1_500;
 
 /// A node that sends heartbeats and does not respond for this long after the start is absent.
@@ -70,7 +70,7 @@ const IDLE_SAVE_INTERVAL_MS: u64 = 600_000;
 /// A node that was heard this recently counts as running when this one begins to shut down.
 const RUNNING_MS: u64 = 1_000;
 
-/// Sent to every other node with the heartbeats. Releases that do not know it ignore it.
+/// Sent to every other node with the heartbeats.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Status {
     /// The sender's position. It overwrites the receiver's sighting, so it is omitted until the
@@ -89,9 +89,9 @@ pub struct Status {
     /// The nodes that the sender has given up.
     #[prost(int32, repeated, tag = "5")]
     given_up: Vec<i32>,
-    /// The sender knows that it was given up. Release 0.4.0 leaves it out.
-    #[prost(bool, optional, tag = "6")]
-    was_given_up: Option<bool>,
+    /// The sender knows that it was given up.
+    #[prost(bool, required, tag = "6")]
+    was_given_up: bool,
     /// The sender has started from a copy of its directory, and has not caught up since.
     #[prost(bool, tag = "7")]
     is_copy: bool,
@@ -99,10 +99,10 @@ pub struct Status {
     /// sender was rolled back.
     #[prost(bool, optional, tag = "8")]
     bypass: Option<bool>,
-    /// The sender has stored such a proof. Release 0.4.0 leaves it out.
-    #[prost(bool, optional, tag = "9")]
-    keeps_conflicts: Option<bool>,
-    /// The sender's release has write caching.
+    /// The sender has stored such a proof.
+    #[prost(bool, required, tag = "9")]
+    keeps_conflicts: bool,
+    /// Always true. Without it, a node of release 0.6.0 stops caching writes.
     #[prost(bool, tag = "10")]
     can_cache_writes: bool,
 }
@@ -289,10 +289,10 @@ impl Guard {
             disk_problem: disk_problem.map_or(0, |(code, _)| code),
             is_starting: false,
             given_up: self.history.given_up.clone(),
-            was_given_up: Some(self.history.was_given_up),
+            was_given_up: self.history.was_given_up,
             is_copy: self.history.is_unsettled_copy(),
             bypass: self.history.bypassed.get(&to.0).copied(),
-            keeps_conflicts: Some(self.has_saved_keeping()),
+            keeps_conflicts: self.has_saved_keeping(),
             can_cache_writes: true,
         }
     }
@@ -323,7 +323,6 @@ impl Guard {
             .find(|&(code, _)| code == status.disk_problem);
         shard.on_peer_disk_problem(from, disk_problem.map(|(_, disk_problem)| disk_problem));
 
-        self.cache_permits.on_status(from, status.can_cache_writes);
         let is_first = self.last_status.insert(from, now).is_none();
         let is_proof = is_first
             && self
@@ -375,8 +374,8 @@ impl Guard {
 
     /// Handles the response to one of [`Actions::requests`].
     pub fn on_log_ends(&mut self, from: BrokerId, partitions: &[TopicPartition], ends: &LogEnds) {
-        // Earlier releases and empty nodes report no bypass.
-        if ends.salvages() {
+        // Empty nodes report no bypass.
+        if !ends.is_empty() {
             self.responders.entry(from).or_insert(self.latest.tick);
         }
         for (position, &partition) in partitions.iter().enumerate() {

@@ -10,7 +10,7 @@ use super::step::Step;
 use super::subscriptions::{RegexMatches, ResolvedTopics};
 use super::timers::Timer;
 use super::{GroupShard, Groups};
-use crate::classic::{ClassicGroup, Phase};
+use crate::classic::ClassicGroup;
 use crate::consumer::{
     ASSIGNORS, Consumer, ConsumerAssignment, ConsumerChange, ConsumerGroup, ConsumerMetadata,
     ConsumerState, Partitions, STATIC_LEAVE_EPOCH, TopicNames, assign, is_subset, reconcile,
@@ -19,7 +19,7 @@ use crate::effects::{Effects, ReplyToken};
 use crate::messages::{ConsumerHeartbeat, ConsumerReply, Reply, Topics};
 use crate::modern::{FIRST_EPOCH, ModernGroup};
 use crate::stored::{DurableState, Record};
-use crate::{GroupId, MemberId};
+use crate::{GroupId, MemberId, old_data};
 
 /// The member epoch with which a member leaves the group.
 const LEAVE_EPOCH: i32 = -1;
@@ -67,18 +67,8 @@ impl GroupEditor<'_, ConsumerGroup> {
 
 impl GroupShard {
     /// Handles a heartbeat, with which a member joins, stays in or leaves the group.
+    /// The group's assignment is computed at most once in the interval.
     pub fn consumer_heartbeat(
-        &mut self,
-        now: Now,
-        token: ReplyToken,
-        request: &ConsumerHeartbeat,
-        topics: &dyn Topics,
-    ) -> Effects {
-        self.consumer_heartbeat_batched(now, token, request, topics, 0)
-    }
-
-    /// The same, but the group's assignment is computed at most once in the interval.
-    pub fn consumer_heartbeat_batched(
         &mut self,
         now: Now,
         token: ReplyToken,
@@ -493,9 +483,8 @@ const TOPICS_REFRESH_INTERVAL_MS: u64 = 1_000;
 /// The error for a member of a consumer group that does not exist.
 fn no_consumer_group(id: &GroupId, classic: Option<&ClassicGroup>) -> Rejection {
     let message = match classic {
-        // Earlier releases made an empty consumer group a classic one. An expired member must be
-        // able to rejoin it.
-        Some(group) if *group.phase() == Phase::Empty && group.is_consumer_group() => {
+        // An expired member must be able to rejoin it.
+        Some(group) if old_data::may_be_emptied_consumer_group(group) => {
             let message = "the group has no such member";
             return (ErrorCode::UnknownMemberId, message.to_owned());
         }

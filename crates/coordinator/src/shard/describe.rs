@@ -24,10 +24,6 @@ impl GroupShard {
         Some((group, preferred_assignor(group)))
     }
 
-    pub fn consumers(&self, id: &GroupId) -> Option<(&ConsumerGroup, &'static str)> {
-        self.consumer_group(id)
-    }
-
     /// A modern group's working state, or its committed state after a failed append.
     pub(super) fn modern(&self, id: &GroupId) -> Option<&ModernGroup> {
         let working = self.modern_groups.get(id)?;

@@ -45,18 +45,8 @@ impl GroupEditor<'_, ShareGroup> {
 
 impl GroupShard {
     /// Handles a heartbeat, with which a member joins, stays in or leaves a share group.
+    /// The group's assignment is computed at most once in the interval.
     pub fn share_heartbeat(
-        &mut self,
-        now: Now,
-        token: ReplyToken,
-        request: &ShareHeartbeat,
-        topics: &dyn Topics,
-    ) -> Effects {
-        self.share_heartbeat_batched(now, token, request, topics, 0)
-    }
-
-    /// The same, but the group's assignment is computed at most once in the interval.
-    pub fn share_heartbeat_batched(
         &mut self,
         now: Now,
         token: ReplyToken,
@@ -90,18 +80,10 @@ impl GroupShard {
         initialized.is_some_and(|topic| topic.later.contains(&partition))
     }
 
-    pub fn came_later(&self, id: &GroupId, topic: Uuid, partition: i32) -> bool {
-        self.is_added_partition(id, topic, partition)
-    }
-
     /// A share group, with or without members.
     #[must_use]
     pub fn share_group(&self, id: &GroupId) -> Option<&ShareGroup> {
         self.modern(id)?.as_share()
-    }
-
-    pub fn sharers(&self, id: &GroupId) -> Option<&ShareGroup> {
-        self.share_group(id)
     }
 }
 

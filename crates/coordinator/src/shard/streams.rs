@@ -104,10 +104,6 @@ impl GroupShard {
         self.modern(id)?.as_streams()
     }
 
-    pub fn streams(&self, id: &GroupId) -> Option<&StreamsGroup> {
-        self.streams_group(id)
-    }
-
     /// The changelog offsets that a member reported.
     #[must_use]
     pub fn progress(&self, id: &GroupId, member: &MemberId) -> Option<&Progress> {

@@ -16,13 +16,8 @@ impl GroupShard {
         timers.chain(self.pending.next_deadline()).min()
     }
 
-    /// Fires the timers that are due.
-    pub fn on_tick(&mut self, now: Now) -> Effects {
-        self.on_tick_expiring(now, now.wall)
-    }
-
-    /// As [`Self::on_tick`], but committed offsets expire by the time `expiry`.
-    pub fn on_tick_expiring(&mut self, now: Now, expiry: Timestamp) -> Effects {
+    /// Fires the timers that are due. Committed offsets expire by the time `expiry`.
+    pub fn on_tick(&mut self, now: Now, expiry: Timestamp) -> Effects {
         let (modern_groups, groups, durable, mut step) = self.modern_step(now);
         step.fail_timed_out_requests(groups);
 

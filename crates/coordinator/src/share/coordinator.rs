@@ -160,16 +160,6 @@ impl ShareStateShard {
         self.write_snapshot(now, token, key, Some((writer, share)))
     }
 
-    pub fn begin(
-        &mut self,
-        now: Now,
-        token: ReplyToken,
-        (key, leader_epoch): (&ShareKey, i32),
-        start: i64,
-    ) -> ShareStateEffects {
-        self.initialize(now, token, (key, leader_epoch), start)
-    }
-
     /// Stores changes from the partition leader.
     pub fn write(
         &mut self,
@@ -223,10 +213,6 @@ impl ShareStateShard {
     pub fn describe(&mut self, token: ReplyToken, key: &ShareKey) -> ShareStateEffects {
         let state = self.table.latest(key).map(Arc::clone);
         self.respond(key, token, Ok(state))
-    }
-
-    pub fn look(&mut self, token: ReplyToken, key: &ShareKey) -> ShareStateEffects {
-        self.describe(token, key)
     }
 
     /// Deletes the states of deleted topics.

@@ -90,10 +90,6 @@ impl DeliveryState {
         }
     }
 
-    pub fn number(self) -> i8 {
-        self.code()
-    }
-
     /// Decodes Kafka's code. Acquired records become available again.
     #[must_use]
     pub fn from_code(number: i8) -> Self {
@@ -102,10 +98,6 @@ impl DeliveryState {
             3 | 4 => Self::Archived,
             _ => Self::Available,
         }
-    }
-
-    pub fn numbered(number: i8) -> Self {
-        Self::from_code(number)
     }
 }
 
@@ -142,9 +134,5 @@ impl StoredShare {
             over: changes.over,
             delivered: delivered.collect(),
         }
-    }
-
-    pub fn with(&self, changes: &ShareChanges) -> Self {
-        self.with_changes(changes)
     }
 }

@@ -133,10 +133,6 @@ impl DurableState {
         self.pending_txn_offsets.contains(group, key)
     }
 
-    pub fn is_undecided(&self, group: &GroupId, key: &(TopicName, PartitionIndex)) -> bool {
-        self.has_pending_txn_offset(group, key)
-    }
-
     /// The partitions whose committed offset an open transaction may still change.
     pub(crate) fn pending_txn_partitions(
         &self,
@@ -168,10 +164,6 @@ impl DurableState {
     #[must_use]
     pub fn consumer_group(&self, group: &GroupId) -> Option<&ConsumerGroup> {
         self.modern.get(group)?.as_consumer()
-    }
-
-    pub fn consumers(&self, group: &GroupId) -> Option<&ConsumerGroup> {
-        self.consumer_group(group)
     }
 
     /// Looks up a consumer, share or streams group.

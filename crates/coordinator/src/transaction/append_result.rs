@@ -72,15 +72,6 @@ impl TransactionShard {
         step.effects
     }
 
-    pub fn marked(
-        &mut self,
-        now: Now,
-        id: &TransactionalId,
-        identity: ProducerIdAndEpoch,
-    ) -> TransactionEffects {
-        self.markers_written(now, id, identity)
-    }
-
     /// Accepts the result of a producer id allocation.
     pub fn take_producer_id(
         &mut self,

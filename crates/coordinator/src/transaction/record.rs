@@ -139,10 +139,6 @@ impl TransactionState {
         }
     }
 
-    pub fn ending(self) -> Option<TransactionResult> {
-        self.txn_result()
-    }
-
     pub(super) fn prepare(txn_result: TransactionResult) -> Self {
         match txn_result {
             TransactionResult::Commit => Self::PrepareCommit,

@@ -16,13 +16,8 @@ impl TransactionShard {
         timers.chain(self.in_flight.next_deadline()).min()
     }
 
-    /// Fires the timers that are due.
-    pub fn on_tick(&mut self, now: Now) -> TransactionEffects {
-        self.on_tick_expiring(now, now.wall)
-    }
-
-    /// As [`Self::on_tick`], but transactional ids expire by the time `expiry`.
-    pub fn on_tick_expiring(&mut self, now: Now, expiry: Timestamp) -> TransactionEffects {
+    /// Fires the timers that are due. Transactional ids expire by the time `expiry`.
+    pub fn on_tick(&mut self, now: Now, expiry: Timestamp) -> TransactionEffects {
         let mut step = self.step(now);
         step.fail_timed_out_requests();
         // Timers that these handlers make due wait for the next call, which bounds the loop.

@@ -67,7 +67,7 @@ fn heartbeat(
             topics: names,
             ..ShareHeartbeat::default()
         };
-        shard.share_heartbeat_batched(now, ReplyToken(0), &request, topics, INTERVAL_MS)
+        shard.share_heartbeat(now, ReplyToken(0), &request, topics, INTERVAL_MS)
     } else {
         let request = ConsumerHeartbeat {
             group: "g".into(),
@@ -79,7 +79,7 @@ fn heartbeat(
             owned: Some(member.owned.clone()),
             ..ConsumerHeartbeat::default()
         };
-        shard.consumer_heartbeat_batched(now, ReplyToken(0), &request, topics, INTERVAL_MS)
+        shard.consumer_heartbeat(now, ReplyToken(0), &request, topics, INTERVAL_MS)
     };
     for append in effects.appends {
         effects

@@ -242,7 +242,7 @@ fn offset_with_a_pending_transactional_commit_does_not_expire() {
     harness.settle();
     for _ in 0..30 {
         harness.now_ms += 100;
-        let effects = harness.shard.on_tick(harness.now());
+        let effects = harness.shard.on_tick(harness.now(), harness.now().wall);
         harness.apply_effects(effects);
         harness.settle();
     }

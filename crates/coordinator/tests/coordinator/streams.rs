@@ -236,7 +236,7 @@ impl Harness {
 
     fn advance_time(&mut self, millis: u64) {
         self.now_ms += millis;
-        let effects = self.shard.on_tick(now(self.now_ms));
+        let effects = self.shard.on_tick(now(self.now_ms), now(self.now_ms).wall);
         self.apply_effects(effects);
         // A client that gets no response for a long time drops its tasks.
         for client in &mut self.clients {

@@ -80,7 +80,7 @@ pub(super) fn run_effects_with(
 ) -> bool {
     loop {
         shard.flush(NOW);
-        let effects = shard.take_effects();
+        let effects = shard.take_effects(Vec::new());
         if effects.is_empty() {
             return true;
         }
@@ -92,7 +92,7 @@ pub(super) fn run_effects_with(
                 Effect::Copy(job) => shard.copied(job.perform()),
                 Effect::Compact(job) => shard.compacted(job.perform(&mut |_| ()), NOW),
                 Effect::WriteBulk(job) => shard.bulk_written(job.perform()),
-                Effect::WriteStretches(job) => shard.ranges_written(job.perform()),
+                Effect::WriteStretches(job) => shard.ranges_written(job.perform(), NOW),
                 Effect::RemoveLog(removal) => shard.log_removed(removal.perform()),
                 Effect::Failed(_) => return false,
                 Effect::Complete { ticket, result } => on_complete(ticket, result),

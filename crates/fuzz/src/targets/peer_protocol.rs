@@ -83,7 +83,7 @@ fn hello(rng: &mut Rng) -> Hello {
         directory: Uuid::from_bytes([6; 16]),
     };
     let purpose = Purpose::Lane(ConnectionClass::Bulk);
-    Hello { identity, purpose }
+    Hello::new(identity, purpose)
 }
 
 fn request(rng: &mut Rng) -> Question {
@@ -95,6 +95,7 @@ fn request(rng: &mut Rng) -> Question {
             role: 0,
             bucket: None,
             incarnation: Vec::new().into(),
+            format: 0,
         }),
         1 => ControllerCommand::CreateTopics(Names {
             names: vec!["orders".to_owned(); rng.below(20)],

@@ -75,7 +75,7 @@ fn check(input: &[u8]) {
     if let Ok((partition, message)) = read {
         let (mut head, mut body) = (Vec::new(), Vec::new());
         message.encode(partition, &mut head, &mut body);
-        let again = PeerMessage::decode(&head.into(), body.concat().into());
+        let again = PeerMessage::decode(&head, body.concat().into());
         assert_eq!(again, Ok((partition, message)), "the message round-trips");
     }
 }

@@ -1,4 +1,4 @@
-//! Tiered storage in a cluster: one bucket for all nodes, and a record for each topic until its
+//! Tiered storage: one bucket for all nodes, and a record for each topic until its
 //! objects are deleted (ADR 0021).
 
 use std::collections::BTreeMap;
@@ -19,8 +19,7 @@ fn outcome(records: impl IntoIterator<Item = MetadataRecord>) -> Outcome<()> {
 
 impl Controller<'_> {
     /// Chooses the bucket if all nodes report the same location (empty for none). If they differ,
-    /// the previous choice is kept while topics depend on it. Nodes of a release that cannot read
-    /// the record report nothing.
+    /// the previous choice is kept while topics depend on it.
     #[must_use]
     pub fn choose_bucket(&self, reported: &BTreeMap<BrokerId, String>) -> Outcome<()> {
         let image = self.image;
@@ -39,21 +38,19 @@ impl Controller<'_> {
         outcome([MetadataRecord::BucketChosen(BucketChosen { location })])
     }
 
-    /// Records the tiered topics, and those in `stored`, which uploaded objects under these names
-    /// while the cluster was a single node.
+    /// Records the tiered topics, and those in `stored`, which may have objects under these names.
+    /// The objects of a topic in `stored` that the image lacks are deleted.
     #[must_use]
     pub fn add_tiered_topics(&self, mut stored: BTreeMap<Uuid, Text>) -> Outcome<()> {
         let image = self.image;
-        if image.bucket().is_none() {
+        if image.shares_bucket() && image.bucket().is_none() {
             return outcome(None);
         }
         for topic in tiered_topic_names(image).filter_map(|name| image.topic(name)) {
             let name = || Arc::clone(&topic.name);
             stored.entry(topic.id).or_insert_with(name);
         }
-        stored.retain(|id, _| {
-            image.topic_by_id(*id).is_some() && !image.tiered_topics().contains_key(id)
-        });
+        stored.retain(|id, _| !image.tiered_topics().contains_key(id));
         let added = stored.into_iter();
         outcome(
             added.map(|(id, name)| MetadataRecord::TieredTopicAdded(TieredTopicAdded { id, name })),

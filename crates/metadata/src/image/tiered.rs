@@ -22,7 +22,7 @@ impl MetadataImage {
         &self.tiered_topics
     }
 
-    /// Whether nodes may write only where [`Self::bucket`] and [`Self::tiered_topics`] allow.
+    /// Whether nodes may write only to [`Self::bucket`].
     #[must_use]
     pub fn shares_bucket(&self) -> bool {
         self.bucket().is_some() || self.quorum().members().nth(1).is_some()

@@ -1,8 +1,8 @@
-//! Keeps releases without a write cache from opening a directory whose cache may have acknowledged
-//! entries, because they would lose them.
+//! The mark in the manifest which says that the write cache may have the only copy of acknowledged
+//! entries. A start with the mark must be able to read the cache, and must keep it for damaged
+//! replicas.
 //!
-//! A mark in the manifest is durable before the first entry is cached, and a clean shutdown removes
-//! it. A directory with the mark has format 5.
+//! The mark is durable before the first entry is cached, and a clean shutdown removes it.
 
 use thalweg_log::disk::Disk;
 
@@ -46,7 +46,7 @@ impl<D: Disk> Shard<D> {
         self.caching.mark == Mark::Inherited && !self.damaged.is_empty()
     }
 
-    /// Asks for the mark once a replica could cache, which none can while it has older peers.
+    /// Asks for the mark once a replica could cache.
     pub(super) fn request_cache_mark(&mut self) {
         let caching = &self.caching;
         let changed = caching.changed.iter();
@@ -64,14 +64,10 @@ impl<D: Disk> Shard<D> {
         if !self.manifest.has_cache_mark() {
             return self.caching.wants_mark();
         }
-        !self.caching.is_stopped
-            || self.has_unsynced_cache()
-            || self.is_cache_reserved()
-            // Such a replica may have lost its cache, and an older release would let it vote.
-            || !self.restrained().is_empty()
+        !self.caching.is_stopped || self.has_unsynced_cache() || self.is_cache_reserved()
     }
 
-    /// Whether releases without a write cache would refuse the directory.
+    /// Whether the manifest has the mark.
     #[must_use]
     pub fn has_cache_mark(&self) -> bool {
         self.manifest.has_cache_mark()

@@ -42,7 +42,7 @@ fn settle(shard: &mut Shard<SimDisk>) -> Vec<BrokerId> {
     let mut sent = Vec::new();
     loop {
         shard.flush(NOW);
-        let effects = shard.take_effects();
+        let effects = shard.take_effects(Vec::new());
         if effects.is_empty() {
             return sent;
         }

@@ -201,7 +201,7 @@ fn truncated_or_overlong_messages_are_rejected() {
             let short = PeerMessage::decode(&head.slice(..length), body.clone());
             assert!(short.is_err(), "{length} bytes of {}", message.brief());
         }
-        let long = PeerMessage::decode(&[&head[..], &[0]].concat().into(), body.clone());
+        let long = PeerMessage::decode(&[&head[..], &[0]].concat(), body.clone());
         assert!(long.is_err(), "{}", message.brief());
         let is_part = matches!(message, PeerMessage::FilePart(_));
         if !is_part {

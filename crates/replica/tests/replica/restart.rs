@@ -177,7 +177,7 @@ impl Node {
     fn run(&mut self) {
         loop {
             self.shard.flush(NOW);
-            let effects = self.shard.take_effects();
+            let effects = self.shard.take_effects(Vec::new());
             if effects.is_empty() {
                 return;
             }
@@ -186,7 +186,7 @@ impl Node {
                     Effect::WriteBlock(write) => self.shard.block_written(write.perform()),
                     Effect::WriteBulk(job) => self.shard.bulk_written(job.perform()),
                     Effect::WriteStretches(job) => {
-                        self.shard.ranges_written(job.perform());
+                        self.shard.ranges_written(job.perform(), NOW);
                     }
                     Effect::Complete { result, .. } => {
                         result.unwrap();

@@ -135,7 +135,7 @@ impl Node {
     fn settle(&mut self) {
         loop {
             self.shard.flush(now(self.tick));
-            let effects = self.shard.take_effects();
+            let effects = self.shard.take_effects(Vec::new());
             if effects.is_empty() {
                 return;
             }

@@ -5,7 +5,7 @@ use std::fmt;
 use thalweg_model::defect::Defect;
 
 use crate::violation::Violation;
-use crate::{Plan, PowerLoss, Progress, Race, Workload, play_anomaly, power_loss, run_eagerly};
+use crate::{Plan, PowerLoss, Progress, Race, Workload, play_anomaly, power_loss, run};
 
 /// A kind of simulation run. The number in a variant is the node count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +123,7 @@ fn plan(seed: u64, nodes: u64, workload: Workload) -> Plan {
 }
 
 fn cluster(seed: u64, nodes: u64, workload: Workload) -> Option<Violation> {
-    run_eagerly(plan(seed, nodes, workload)).violation
+    run(plan(seed, nodes, workload)).violation
 }
 
 fn single_node(seed: u64) -> Option<Violation> {

@@ -143,12 +143,12 @@ impl Nodes {
         shard.tick(self.now);
         match self.random.below(60) {
             0 => shard.start_checkpoint(),
-            1 => shard.retain(self.now),
+            1 => crate::node::retain_all(shard, self.now),
             2 => shard.compact(self.now, 4 << 10),
             _ => {}
         }
         shard.flush(self.now);
-        for effect in std::mem::replace(&mut node.effects, shard.take_effects()) {
+        for effect in std::mem::replace(&mut node.effects, shard.take_effects(Vec::new())) {
             self.perform(index, effect)?;
         }
         Ok(())
@@ -195,7 +195,7 @@ impl Nodes {
             Effect::WriteBlock(job) => shard.block_written(job.perform()),
             Effect::Grow(job) => shard.journal_grown(job.perform()),
             Effect::WriteBulk(job) => shard.bulk_written(job.perform()),
-            Effect::WriteStretches(job) => shard.ranges_written(job.perform()),
+            Effect::WriteStretches(job) => shard.ranges_written(job.perform(), self.now),
             Effect::RemoveLog(removal) => shard.log_removed(removal.perform()),
             Effect::Remove(paths) => {
                 for path in paths {

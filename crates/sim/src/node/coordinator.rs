@@ -45,7 +45,7 @@ impl SimNode {
             };
             let due = coordinator.shard.next_deadline();
             if due.is_some_and(|due| due <= now.tick) {
-                let effects = coordinator.shard.on_tick(now);
+                let effects = coordinator.shard.on_tick(now, now.wall);
                 running.apply_group_effects(group, effects, now);
             }
         }

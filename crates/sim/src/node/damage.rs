@@ -114,7 +114,7 @@ impl SimNode {
         let mut shard = self.open(&self.disk, 0, self.clock(Tick(0))).ok()?;
         shard.start_checkpoint();
         while shard.is_checkpointing() {
-            for effect in shard.take_effects() {
+            for effect in shard.take_effects(Vec::new()) {
                 if let Effect::Checkpoint(job) = effect {
                     shard.checkpointed(job.perform());
                 }

@@ -65,7 +65,7 @@ impl JobResult {
     fn report(self, shard: &mut Shard<SimDisk>, now: Now) {
         match self {
             Self::Bulk(done) => shard.bulk_written(done),
-            Self::Ranges { written, .. } => shard.ranges_written_at(written, now),
+            Self::Ranges { written, .. } => shard.ranges_written(written, now),
             Self::Checkpoint(done) => shard.checkpointed(*done),
         }
     }
@@ -188,7 +188,7 @@ impl SimNode {
     pub(crate) fn apply_retention(&mut self, at: Tick) {
         let now = self.clock(at);
         if let Some(running) = &mut self.running {
-            running.shard.retain(now);
+            super::retain_all(&mut running.shard, now);
             running.shard.compact(now, KEY_BYTES_MAX);
         }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use thalweg_cluster::balancer::MoveThrottle;
 use thalweg_cluster::discovery::{Discovery, ProbeResult, Step, Wish};
 use thalweg_cluster::local_replicas::{
-    LogSettings, completed_reassignments, drop_removed, reconcile_topic,
+    LogSettings, Slice, completed_reassignments, drop_removed, reconcile_slice,
 };
 use thalweg_cluster::message::{
     ControllerCommand, ControllerReply, Join, Joined, Moved, MovedPartition, Question, Refused,
@@ -443,6 +443,7 @@ impl Running {
                     role: member.profile.role.code(),
                     bucket: None,
                     incarnation: Vec::new().into(),
+                    format: 0,
                 };
                 self.send_to_controller(
                     RequestKind::Join,
@@ -836,7 +837,7 @@ impl Running {
         };
 
         // Retention runs after the clock's jump, before the topics' settings are known.
-        self.shard.retain(now);
+        super::retain_all(&mut self.shard, now);
         if let Err(error) = thalweg_cluster::snapshot::check_start(&mut self.shard) {
             self.failed = Some(error.to_string());
         }
@@ -909,7 +910,8 @@ impl Running {
         };
 
         let local = (self.id, directories);
-        let held = reconcile_topic(&mut self.shard, local, topic, &settings, now);
+        let mut all = Slice::new(0..topic.partitions.len(), usize::MAX);
+        let held = reconcile_slice(&mut self.shard, local, topic, &mut all, &settings, now);
         member.obsolete.schedule_removal(&held.obsolete, now.tick);
         let cache_limits = member.profile.cache_limits;
 

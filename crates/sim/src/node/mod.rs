@@ -165,8 +165,6 @@ pub(crate) struct SimNode {
     journal: JournalOptions,
     thresholds: Thresholds,
     tail_bytes_max: usize,
-    /// See [`Swarm::eager_nodes`].
-    is_eager: bool,
     /// See [`Swarm::serves_only_from_leaders`].
     serves_only_from_leaders: bool,
     /// The skew of its wall clock. The next field is the speed of its clocks, in thousandths.
@@ -266,7 +264,6 @@ impl SimNode {
             journal: swarm.journal,
             thresholds: swarm.thresholds,
             tail_bytes_max: swarm.tail_bytes_max,
-            is_eager: swarm.eager_nodes.contains(&id),
             serves_only_from_leaders: swarm.serves_only_from_leaders,
             bulk_bytes_before: 0,
             running: None,
@@ -388,15 +385,13 @@ impl SimNode {
         let disk = disk.with_thresholds(self.thresholds);
         let mut shard = thalweg_cluster::damage::open(disk, config, now)?;
         shard.limit_tail(self.tail_bytes_max);
-        if self.is_eager {
-            shard.replicate_eagerly();
-        } else if self.thresholds.write_behind_divisor > 1 {
+        if self.thresholds.write_behind_divisor > 1 {
             shard.limit_campaigns(1 + self.thresholds.write_behind_divisor % 3);
         }
-        if !self.is_eager && self.serves_only_from_leaders {
+        if self.serves_only_from_leaders {
             shard.serve_only_from_leaders();
         }
-        if !self.is_eager && self.id.0 % 2 == 0 {
+        if self.id.0 % 2 == 0 {
             // The node behaves as if it had 6,000 replicas.
             shard.allow_write_behind(12 * WRITE_BEHIND_BYTES_MAX);
             shard.set_buffer_per_replica(usize::MAX);
@@ -653,7 +648,7 @@ impl SimNode {
         };
         running.shard.flush(now);
         loop {
-            let effects = running.shard.take_effects();
+            let effects = running.shard.take_effects(Vec::new());
             if effects.is_empty() {
                 break;
             }
@@ -712,4 +707,10 @@ impl Running {
         self.jobs.insert(self.next_job, job);
         self.outputs.push(Output::JobStarted(self.next_job));
     }
+}
+
+/// Applies the retention of all replicas.
+pub(crate) fn retain_all(shard: &mut Shard<SimDisk>, now: Now) {
+    let groups = Vec::from_iter(shard.partitions().map(|(group, _)| group));
+    shard.retain(&groups, now);
 }

@@ -169,7 +169,7 @@ impl Running {
         if now.tick >= self.tiering.round_due {
             self.tiering.round_due = now.tick.after(interval);
             self.tiering.idle.clear();
-            self.shard.retain(now);
+            super::retain_all(&mut self.shard, now);
             if is_controller && !is_busy {
                 self.submit_command(Requester::Internal, Command::RecordTiering, now);
             }

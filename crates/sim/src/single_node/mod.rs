@@ -181,9 +181,9 @@ impl SingleNode {
     fn advance_time(&mut self, millis: u64) -> Result<(), ScenarioError> {
         self.now.tick = self.now.tick.after_ms(millis);
         self.now.wall = Timestamp(self.now.wall.0 + i64::try_from(millis).unwrap_or(i64::MAX));
-        let due = self.transactions.on_tick(self.now);
+        let due = self.transactions.on_tick(self.now, self.now.wall);
         self.apply_transaction_effects(due)?;
-        let due = self.groups.on_tick(self.now);
+        let due = self.groups.on_tick(self.now, self.now.wall);
         self.apply_group_effects(due)
     }
 

@@ -1,6 +1,6 @@
 //! A sample of `cargo xtask sim --balancer` and `--workload balance`.
 
-use thalweg_sim::{Plan, Workload, check_balancer, run, run_eagerly};
+use thalweg_sim::{Plan, Workload, check_balancer, run};
 
 use crate::situation::search;
 
@@ -41,7 +41,7 @@ fn restored_replica_waits_for_the_replicas_of_its_unclean_election() {
         "a run has a restore and an unclean election",
         [1031],
         |seed| {
-            let outcome = run_eagerly(Plan {
+            let outcome = run(Plan {
                 seed,
                 nodes: 5,
                 workload: Workload::Balance,

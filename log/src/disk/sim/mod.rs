@@ -103,10 +103,6 @@ impl SimDisk {
         self.machine().record_crash_points();
     }
 
-    pub fn watch(&self) {
-        self.record_crash_points();
-    }
-
     /// Returns the snapshots taken since [`Self::record_crash_points`] and stops recording.
     #[must_use]
     pub fn take_crash_points(&self) -> Vec<DiskCrashPoint> {
@@ -161,10 +157,6 @@ impl SimDisk {
     pub fn flip_bit(&self, path: &Path, position: usize, bit: u8) -> io::Result<()> {
         self.machine()
             .damage(path, |contents, _| contents.flip_bit(position, bit))
-    }
-
-    pub fn rot(&self, path: &Path, position: usize, bit: u8) -> io::Result<()> {
-        self.flip_bit(path, position, bit)
     }
 
     /// Overwrites the sector that contains `position` with random bytes.

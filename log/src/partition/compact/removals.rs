@@ -1,8 +1,7 @@
 //! Remembers where compaction has removed records for which no later one stands in.
 //!
-//! The offsets are stored as passes that end at offset 0, which earlier releases keep and ignore.
-//! Such a release can compact without updating them, so they hold only beside the segments that they
-//! were stored with.
+//! The offsets are stored as passes that end at offset 0. An earlier release may have compacted the
+//! log without updating them, so they hold only beside the segments that they were stored with.
 
 use thalweg_model::{Offset, Timestamp};
 
@@ -85,8 +84,7 @@ impl<D: Disk> PartitionLog<D> {
         removals
     }
 
-    /// The passes to store, after the removals. The fingerprint is first, because earlier releases
-    /// thin out the passes by the time of the last but one.
+    /// The passes to store, after the removals.
     pub(in crate::partition) fn stored_passes(&self) -> Vec<Pass> {
         let segments = self.segments.iter().filter_map(|it| it.compacted);
         let numbers = [

@@ -27,10 +27,6 @@ impl<D: Disk> PartitionLog<D> {
         swapped
     }
 
-    pub fn exchange(&mut self, rewritten: Rewritten) -> io::Result<Option<Offset>> {
-        self.swap_segments(rewritten)
-    }
-
     fn try_swap(&mut self, rewritten: Rewritten) -> io::Result<Option<Offset>> {
         let Rewritten {
             replaces,

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
-use thalweg_log::aligned::AlignedBuf;
 use thalweg_log::disk::{Disk, DiskFile};
 use thalweg_log::partition::{
-    Appended, Caching, Checkpoint, Compaction, CompactionBounds, CompactionError, LogEntry,
-    LogRead, LogState,
+    Appended, Checkpoint, Compaction, CompactionBounds, CompactionError, LogEntry, LogRead,
+    LogState,
 };
 use thalweg_log::{FileCache, LogConfig, PartitionFiles, PartitionLog};
 use thalweg_model::batch::{
@@ -281,7 +280,7 @@ impl<D: Disk> Fixture<D> {
     pub(crate) fn restart(&mut self) {
         let empty = PartitionLog::create(self.files.clone(), self.config.clone());
         let log = std::mem::replace(&mut self.log, empty);
-        let state = sync(&self.disk, &log.close(at(10_000)).unwrap());
+        let state = sync(&self.disk, &log.close().unwrap());
         self.reopen(&state);
     }
 
@@ -300,12 +299,12 @@ impl<D: Disk> Fixture<D> {
 
     /// Performs the pending range writes, as an I/O thread would.
     pub(crate) fn write_ranges(&mut self) {
-        let mut buffer = AlignedBuf::with_capacity(8_192);
         while self.log.wants_range_write() {
-            let Some(range) = self.log.range_write(Caching::Skip).unwrap() else {
+            let Some(range) = self.log.range_write().unwrap() else {
                 return;
             };
-            self.log.range_written(range.perform(&mut buffer));
+            range.write_back();
+            self.log.collect_writes();
         }
     }
 

@@ -248,7 +248,7 @@ impl Run {
         let items = self.journal.len();
         let empty = thalweg_log::PartitionLog::create(self.log.files.clone(), config());
         let log = std::mem::replace(&mut self.log.log, empty);
-        self.manifest = sync(&self.log.disk, &log.close(at(0)).unwrap());
+        self.manifest = sync(&self.log.disk, &log.close().unwrap());
         self.durable = items;
         self.released = items;
         let manifest = self.manifest.clone();

@@ -1,9 +1,8 @@
 //! Tests of the write-behind buffer: range writes and their revocation.
 
 use thalweg_log::LogConfig;
-use thalweg_log::aligned::AlignedBuf;
 use thalweg_log::disk::{DiskFile, OpenMode};
-use thalweg_log::partition::{AppendError, Caching, LogEntry};
+use thalweg_log::partition::{AppendError, LogEntry};
 use thalweg_model::Term;
 
 use super::fixture::{Fixture, assign, at, batch, index, small_segments};
@@ -78,14 +77,14 @@ on_both_disks! {
         for _ in 0..20 {
             log.append(vec![batch(&[1], 900)]);
         }
-        let late = log.log.range_write(Caching::Skip).unwrap().unwrap();
-        assert!(log.log.range_write(Caching::Skip).unwrap().is_none(), "one at a time");
+        let late = log.log.range_write().unwrap().unwrap();
+        assert!(log.log.range_write().unwrap().is_none(), "one at a time");
         log.log.truncate_to(index(2)).unwrap();
         log.append_in(2, vec![batch(&[7, 8], 500)]);
         log.log.write_out().unwrap();
         let size = log.log.size_bytes();
-        let mut buffer = AlignedBuf::with_capacity(8_192);
-        log.log.range_written(late.perform(&mut buffer));
+        late.write_back();
+        log.log.collect_writes();
         assert_eq!(disk.open(&home.join(LOG), OpenMode::Read).unwrap().len().unwrap(), size);
         assert_eq!((log.bases(0), log.log.unwritten_from()), (vec![0, 1, 2], None));
         let state = log.checkpoint();

@@ -117,7 +117,7 @@ async fn serve(
         .kafka
         .coordinators
         .request_group(&heartbeat.group, |shard, now, token| {
-            shard.consumer_heartbeat_batched(now, token, &heartbeat, &topics, interval_ms)
+            shard.consumer_heartbeat(now, token, &heartbeat, &topics, interval_ms)
         });
     match pending.await {
         Ok(GroupReply::Consumer(reply)) => build_response(reply),

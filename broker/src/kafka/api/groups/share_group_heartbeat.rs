@@ -49,7 +49,7 @@ async fn serve(request: ShareGroupHeartbeatRequest, caller: Caller) -> ShareGrou
         .kafka
         .coordinators
         .request_group(&heartbeat.group, |shard, now, token| {
-            shard.share_heartbeat_batched(now, token, &heartbeat, &ImageTopics(&image), interval_ms)
+            shard.share_heartbeat(now, token, &heartbeat, &ImageTopics(&image), interval_ms)
         });
     match pending.await {
         Ok(GroupReply::Share(reply)) => build_response(reply),

@@ -70,7 +70,7 @@ impl Harness {
             ..ConsumerHeartbeat::default()
         };
         let reply = self.call(|shard, now, token, topics| {
-            shard.consumer_heartbeat(now, token, &heartbeat, topics)
+            shard.consumer_heartbeat(now, token, &heartbeat, topics, 0)
         });
         let Reply::Consumer(reply) = reply else {
             panic!("{reply:?}");

@@ -174,7 +174,7 @@ impl Harness {
         let token = ReplyToken(self.tokens);
         let now = self.now();
         let shard = self.shard.as_mut().unwrap();
-        let effects = shard.consumer_heartbeat_batched(
+        let effects = shard.consumer_heartbeat(
             now,
             token,
             heartbeat,
@@ -261,7 +261,7 @@ impl Harness {
     fn advance_time(&mut self, millis: u64) {
         self.now_ms += millis;
         let now = self.now();
-        let effects = self.shard().on_tick(now);
+        let effects = self.shard().on_tick(now, now.wall);
         self.apply_effects(effects);
         // A client that gets no response for a long time drops its partitions.
         let now = self.now_ms;

@@ -372,7 +372,7 @@ impl Harness {
             self.now_ms = self.now_ms.max(due);
             // An append timeout counts as a failure.
             self.had_append_failure |= !self.in_flight.is_empty();
-            let effects = self.shard.on_tick(self.now());
+            let effects = self.shard.on_tick(self.now(), self.now().wall);
             self.apply(effects);
         }
         self.now_ms = end;

@@ -172,7 +172,7 @@ impl Harness {
                 return;
             };
             self.now_ms = self.now_ms.max(due);
-            let effects = self.shard.on_tick(self.now());
+            let effects = self.shard.on_tick(self.now(), self.now().wall);
             if !effects.appends.is_empty() || !effects.replies.is_empty() {
                 self.print_line(&format!("at {} ms", self.now_ms));
             }

@@ -106,7 +106,7 @@ impl Harness {
         let (now, token) = (self.now(), ReplyToken(1));
         let effects = self
             .shard
-            .share_heartbeat(now, token, &heartbeat, &self.topics);
+            .share_heartbeat(now, token, &heartbeat, &self.topics, 0);
         match self.settle(effects) {
             Some(Reply::Share(reply)) => reply,
             other => panic!("{other:?}"),
@@ -230,7 +230,7 @@ fn silent_members_expire_and_the_empty_group_stays_until_deleted() {
     harness.now_ms += 30_000;
     let first = harness.heartbeat("a", first.epoch);
     harness.now_ms += 30_000;
-    let effects = harness.shard.on_tick(harness.now());
+    let effects = harness.shard.on_tick(harness.now(), harness.now().wall);
     assert!(harness.settle(effects).is_none());
     let alone = harness.heartbeat("a", first.epoch);
     assert_eq!(partition_ids(alone.assignment.as_ref()), [0, 1]);

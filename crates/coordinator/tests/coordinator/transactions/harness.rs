@@ -220,7 +220,7 @@ impl Harness {
             .next_deadline()
             .is_some_and(|due| due <= self.now().tick)
         {
-            let effects = self.shard.on_tick(self.now());
+            let effects = self.shard.on_tick(self.now(), self.now().wall);
             self.apply_effects(effects);
         }
     }

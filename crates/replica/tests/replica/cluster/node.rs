@@ -211,7 +211,7 @@ impl Cluster {
 
         loop {
             node.shard.flush(now);
-            let effects = node.shard.take_effects();
+            let effects = node.shard.take_effects(Vec::new());
             if effects.is_empty() {
                 return;
             }
@@ -221,7 +221,7 @@ impl Cluster {
                     Effect::WriteBlock(job) => node.writes.push_back((ms + node.disk_ms, job)),
                     Effect::Copy(job) => node.shard.copied(job.perform()),
                     Effect::WriteBulk(job) => node.shard.bulk_written(job.perform()),
-                    Effect::WriteStretches(job) => node.shard.ranges_written(job.perform()),
+                    Effect::WriteStretches(job) => node.shard.ranges_written(job.perform(), now),
                     Effect::Complete { ticket, result } => {
                         node.results.insert(ticket, result);
                     }

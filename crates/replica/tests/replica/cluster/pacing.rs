@@ -1,15 +1,12 @@
-//! Counts the messages of replication, beside nodes that send those of release 0.4.0.
+//! Counts the messages of replication.
 
 use thalweg_log::GroupId;
 
 use super::node::Cluster;
 
 /// A quiesced partition that the first node leads.
-fn idle_partition(eager_nodes: &[usize]) -> (Cluster, GroupId) {
+fn idle_partition() -> (Cluster, GroupId) {
     let mut cluster = Cluster::new();
-    for &node in eager_nodes {
-        cluster.nodes[node].shard.replicate_eagerly();
-    }
     let group = cluster.add(0, 1);
     cluster.run(3_000);
     assert_eq!(cluster.leader(group), Some(0));
@@ -47,24 +44,15 @@ fn messages_until_commit(
 }
 
 #[test]
-fn record_needs_fewer_messages_at_every_rate() {
-    // The interval, and the messages now, with followers of release 0.4.0, and in that release.
-    let rates = [
-        (1_000, 600, 1_400, 2_800),
-        (50, 600, 800, 900),
-        (5, 468, 536, 816),
-    ];
-    for (interval_ms, sparing, mixed, eager) in rates {
-        let count = |eager| messages_until_commit(idle_partition(eager), interval_ms, 20);
-        assert_eq!(count(&[0, 1, 2]), eager);
-        assert_eq!(count(&[]), sparing);
-        assert_eq!(count(&[1, 2]), mixed);
-    }
+fn record_needs_at_most_six_messages_at_every_rate() {
+    let counts =
+        [1_000, 50, 5].map(|interval_ms| messages_until_commit(idle_partition(), interval_ms, 20));
+    assert_eq!(counts, [600, 600, 468]);
 }
 
 #[test]
 fn followers_learn_of_a_commit_within_ten_milliseconds() {
-    let (mut cluster, group) = idle_partition(&[]);
+    let (mut cluster, group) = idle_partition();
     let ticket = cluster.append(0, group, "value");
     cluster.run_until("it is committed", |it| it.outcome(0, ticket).is_some());
     // The message takes another millisecond.
@@ -73,8 +61,8 @@ fn followers_learn_of_a_commit_within_ten_milliseconds() {
 }
 
 /// Like [`idle_partition`], on nodes that send no consumer to a follower.
-fn partition_without_follower_reads(eager_nodes: &[usize]) -> (Cluster, GroupId) {
-    let (mut cluster, group) = idle_partition(eager_nodes);
+fn partition_without_follower_reads() -> (Cluster, GroupId) {
+    let (mut cluster, group) = idle_partition();
     cluster.nodes[0].shard.serve_only_from_leaders();
     (cluster, group)
 }
@@ -82,7 +70,7 @@ fn partition_without_follower_reads(eager_nodes: &[usize]) -> (Cluster, GroupId)
 #[test]
 fn steady_appends_carry_the_commit_index_without_follower_reads() {
     let counts = [1_000, 50, 5].map(|interval_ms| {
-        messages_until_commit(partition_without_follower_reads(&[]), interval_ms, 211)
+        messages_until_commit(partition_without_follower_reads(), interval_ms, 211)
     });
     // Of steady appends, only the first and the last are followed by notices.
     assert_eq!(counts, [600, 404, 404]);
@@ -92,22 +80,20 @@ fn steady_appends_carry_the_commit_index_without_follower_reads() {
 fn followers_learn_of_a_commit_if_the_expected_append_does_not_come() {
     // The pause moves the last append through each phase of a Raft tick.
     for pause_ms in (0..100).step_by(7) {
-        for eager_nodes in [&[][..], &[1, 2]] {
-            let (mut cluster, group) = partition_without_follower_reads(eager_nodes);
-            cluster.run(pause_ms);
-            cluster.append(0, group, "first");
-            cluster.run(50);
-            let ticket = cluster.append(0, group, "last");
-            cluster.run_until("it is committed", |it| it.outcome(0, ticket).is_some());
-            cluster.run(211);
-            assert_eq!(high_watermarks(&cluster, group), [2; 3], "{pause_ms} ms");
-        }
+        let (mut cluster, group) = partition_without_follower_reads();
+        cluster.run(pause_ms);
+        cluster.append(0, group, "first");
+        cluster.run(50);
+        let ticket = cluster.append(0, group, "last");
+        cluster.run_until("it is committed", |it| it.outcome(0, ticket).is_some());
+        cluster.run(211);
+        assert_eq!(high_watermarks(&cluster, group), [2; 3], "{pause_ms} ms");
     }
 }
 
 #[test]
 fn group_quiesces_soon_after_its_election_and_after_an_append() {
-    let (mut cluster, _) = idle_partition(&[]);
+    let (mut cluster, _) = idle_partition();
     let group = cluster.add(1, 1);
     let is_awake = |cluster: &Cluster| cluster.nodes.iter().any(|it| it.shard.awake_groups() > 0);
     cluster.run(600);
@@ -122,7 +108,7 @@ fn group_quiesces_soon_after_its_election_and_after_an_append() {
 
 #[test]
 fn follower_that_has_missed_an_append_gets_heartbeats_and_catches_up() {
-    let (mut cluster, group) = idle_partition(&[]);
+    let (mut cluster, group) = idle_partition();
     cluster.append(0, group, "first");
     cluster.run(10);
     cluster.blocked_links.push((0, 2));
@@ -162,8 +148,8 @@ fn a_node_runs_a_limited_number_of_campaigns_until_all_partitions_have_a_leader(
 }
 
 /// The leader epoch that a new partition ends with, if its preferred replica's node is slow.
-fn first_lasting_epoch(eager_nodes: &[usize], send_ms: u64) -> i32 {
-    let (mut cluster, _) = idle_partition(eager_nodes);
+fn first_lasting_epoch(send_ms: u64) -> i32 {
+    let (mut cluster, _) = idle_partition();
     cluster.nodes[0].send_ms = send_ms;
     let group = cluster.add(1, 1);
     cluster.run(3_000);
@@ -173,10 +159,8 @@ fn first_lasting_epoch(eager_nodes: &[usize], send_ms: u64) -> i32 {
 
 #[test]
 fn voters_do_not_depose_the_slow_candidate_that_they_have_elected() {
-    let first = first_lasting_epoch(&[], 1);
+    let first = first_lasting_epoch(1);
     for send_ms in (10..300).step_by(10) {
-        assert_eq!(first_lasting_epoch(&[], send_ms), first, "{send_ms} ms");
+        assert_eq!(first_lasting_epoch(send_ms), first, "{send_ms} ms");
     }
-    // Earlier releases need a second election, which shows that the test reaches the race.
-    assert!(first_lasting_epoch(&[0, 1, 2], 100) > first);
 }

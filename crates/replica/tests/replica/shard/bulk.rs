@@ -36,7 +36,7 @@ fn anchored(node: &mut Node, name: &str) -> GroupId {
 fn start_bulk_write(node: &mut Node, group: GroupId, value: &str) -> (Ticket, BulkJob<SimDisk>) {
     let ticket = node.append(group, batch(&[value]));
     node.shard.flush(NOW);
-    match <[_; 1]>::try_from(node.shard.take_effects()) {
+    match <[_; 1]>::try_from(node.shard.take_effects(Vec::new())) {
         Ok([Effect::WriteBulk(job)]) => (ticket, job),
         Ok(_) | Err(_) => panic!("a bulk job and nothing else was expected"),
     }
@@ -277,7 +277,7 @@ fn a_failed_sync_acknowledges_nothing_and_stops_the_shard() {
     node.disk.inject(Fault::SyncFails, 0);
     node.shard.bulk_written(job.perform());
     node.shard.flush(NOW);
-    let effects = node.shard.take_effects();
+    let effects = node.shard.take_effects(Vec::new());
     let [
         Effect::Complete {
             ticket: completed,

@@ -12,7 +12,7 @@ use super::node::{NOW, Node, batch};
 fn begin_checkpoint(node: &mut Node) -> CheckpointJob<SimDisk> {
     node.shard.start_checkpoint();
     let mut job = None;
-    for effect in node.shard.take_effects() {
+    for effect in node.shard.take_effects(Vec::new()) {
         if let Effect::Checkpoint(part) = effect {
             job = Some(part);
         } else {
@@ -66,7 +66,7 @@ fn deleting_all_records_does_not_fail_a_checkpoint() {
     let ticket = Ticket { request, part };
     node.shard.delete_records(group, None, ticket).unwrap();
     node.settle();
-    node.shard.retain(NOW);
+    node.shard.retain(&[group], NOW);
     node.shard.checkpointed(job.perform());
     node.settle();
     let failures = node.notices.iter().filter(|it| it.contains("failed"));

@@ -99,7 +99,7 @@ fn the_files_of_many_new_partitions_are_created_in_several_steps() {
     assert_eq!(node.results.values().flatten().count(), 150);
 
     node.shard.start_checkpoint();
-    let part = node.shard.take_effects().remove(0);
+    let part = node.shard.take_effects(Vec::new()).remove(0);
     assert!(matches!(part, Effect::Checkpoint(_)));
     node.perform(part);
     assert_eq!(checkpointed_end(&node, groups[0]), Some(1));

@@ -23,7 +23,7 @@ fn nothing_is_acknowledged_or_readable_before_its_block_is_durable() {
     let group = node.add("orders");
     let ticket = node.append(group, batch(&["a", "b"]));
     node.shard.flush(NOW);
-    let effects = node.shard.take_effects();
+    let effects = node.shard.take_effects(Vec::new());
     assert!(
         matches!(effects.as_slice(), [Effect::WriteBlock(_)]),
         "{effects:?}"
@@ -57,7 +57,7 @@ fn appends_of_many_partitions_share_one_block() {
         node.append(group, batch(&["x"]));
     }
     node.shard.flush(NOW);
-    let effects = node.shard.take_effects();
+    let effects = node.shard.take_effects(Vec::new());
     assert!(
         matches!(effects.as_slice(), [Effect::WriteBlock(_)]),
         "{effects:?}"
@@ -78,7 +78,7 @@ fn busy_partition_does_not_starve_others() {
     while !node.results.contains_key(&one) {
         turns += 1;
         node.shard.flush(NOW);
-        for effect in node.shard.take_effects() {
+        for effect in node.shard.take_effects(Vec::new()) {
             node.perform(effect);
         }
     }
@@ -191,7 +191,7 @@ fn delayed_fetch_wakes_when_a_replica_that_does_not_lead_is_removed() {
         .shard
         .wait(vec![group], 1, Isolation::Uncommitted, Tick(9_000));
     node.shard.remove(group);
-    let mut effects = node.shard.take_effects().into_iter();
+    let mut effects = node.shard.take_effects(Vec::new()).into_iter();
     assert!(effects.any(|it| matches!(it, Effect::Wake(woken) if Some(woken) == fetch)));
 }
 
@@ -486,7 +486,7 @@ fn a_late_removal_of_a_segment_spares_a_new_topic_of_the_same_name() {
         node.shard.start_checkpoint();
         for _ in 0..10 {
             node.shard.flush(NOW);
-            for effect in node.shard.take_effects() {
+            for effect in node.shard.take_effects(Vec::new()) {
                 if matches!(effect, Effect::Remove(_) | Effect::RemoveLog(_)) {
                     late.push(effect);
                 } else {
@@ -501,7 +501,8 @@ fn a_late_removal_of_a_segment_spares_a_new_topic_of_the_same_name() {
     ticket.part += 1;
     node.shard.delete_records(old, None, ticket).unwrap();
     checkpoint(&mut node);
-    node.shard.retain(NOW);
+    let groups = Vec::from_iter(node.shard.partitions().map(|(group, _)| group));
+    node.shard.retain(&groups, NOW);
     checkpoint(&mut node);
     node.shard.remove(old);
     checkpoint(&mut node);

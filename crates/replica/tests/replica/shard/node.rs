@@ -91,7 +91,7 @@ impl Node {
     /// Performs one round of effects, but only collects the log removals.
     pub(crate) fn perform_except_removals(&mut self) {
         self.shard.flush(NOW);
-        for effect in self.shard.take_effects() {
+        for effect in self.shard.take_effects(Vec::new()) {
             if let Effect::RemoveLog(removal) = effect {
                 self.removals.push(removal);
             } else {
@@ -104,7 +104,7 @@ impl Node {
     pub(crate) fn settle(&mut self) {
         loop {
             self.shard.flush(NOW);
-            let effects = self.shard.take_effects();
+            let effects = self.shard.take_effects(Vec::new());
             if effects.is_empty() {
                 return;
             }
@@ -126,7 +126,7 @@ impl Node {
                 );
             }
             Effect::WriteBulk(job) => self.shard.bulk_written(job.perform()),
-            Effect::WriteStretches(job) => self.shard.ranges_written(job.perform()),
+            Effect::WriteStretches(job) => self.shard.ranges_written(job.perform(), NOW),
             Effect::RemoveLog(removal) => self.shard.log_removed(removal.perform()),
             Effect::Wake(waiter) => self.woken.push(waiter),
             Effect::Failed(reason) => panic!("{reason}"),

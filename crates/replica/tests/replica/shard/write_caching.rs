@@ -33,7 +33,7 @@ impl Stalled {
         let tick = NOW.tick.after_ms(ms);
         loop {
             self.node.shard.flush(Now { tick, ..NOW });
-            let effects = self.node.shard.take_effects();
+            let effects = self.node.shard.take_effects(Vec::new());
             if effects.is_empty() {
                 return self.node.results.contains_key(&ticket);
             }
@@ -232,7 +232,7 @@ fn burst_survives_repeated_kills_and_is_then_synced() {
 fn shut_down(node: &mut Node) -> bool {
     node.shard.stop_caching();
     node.shard.start_checkpoint();
-    for effect in node.shard.take_effects() {
+    for effect in node.shard.take_effects(Vec::new()) {
         node.perform(effect);
     }
     node.shard.has_cache_mark()
@@ -251,7 +251,7 @@ fn nothing_is_cached_before_the_manifest_has_the_mark() {
     for _ in 0..3 {
         node.append(group, batch(&["a"]));
         node.shard.flush(NOW);
-        for effect in node.shard.take_effects() {
+        for effect in node.shard.take_effects(Vec::new()) {
             if !matches!(effect, Effect::Checkpoint(_)) {
                 node.perform(effect);
             }
@@ -274,15 +274,6 @@ fn the_mark_stays_until_a_shutdown_with_all_entries_synced() {
     assert!(node.shard.has_cache_mark());
     assert!(!shut_down(&mut node));
     assert_eq!(node.values(group), ["a"]);
-}
-
-#[test]
-fn the_mark_stays_while_a_replica_may_have_lost_its_cache() {
-    let mut stalled = Stalled::new(None, None);
-    assert!(stalled.is_acknowledged("a", 0));
-    stalled.sync();
-    stalled.node.shard.hold_replica(stalled.group);
-    assert!(shut_down(&mut stalled.node));
 }
 
 #[test]
