@@ -58,10 +58,6 @@ impl ApiKey {
         self.code() >= 20_000
     }
 
-    pub const fn is_own(self) -> bool {
-        self.is_extension()
-    }
-
     /// The code on the wire.
     #[must_use]
     pub const fn code(self) -> i16 {

@@ -93,7 +93,7 @@ impl Services {
         let shares = Shares::new(&env, &peers, &partitions, &cluster, &coordinators, &reader);
         let telemetry = Telemetry::new(&env, &cluster).map_err(anyhow::Error::msg)?;
         let links = Links::new(&env, &peers, &partitions, &cluster);
-        let edges = Edges::new(&env, &partitions, &cluster, &transforms, &links, &reader)
+        let edges = Edges::new(&env, &partitions, &cluster, &transforms, &reader)
             .map_err(anyhow::Error::msg)?;
         let backend = Backend {
             network: &network,

@@ -189,6 +189,7 @@ impl Cluster {
         records: Vec<MetadataRecord>,
         image: &Arc<MetadataImage>,
     ) -> Result<(), CommandError> {
+        let records = super::snapshots::readable_by_all(self, image, records).await;
         let (count, now) = (records.len(), self.clock.now().wall);
         let encode = move || MetadataRecord::to_batch(&records, now);
         let batch = if count <= INLINE_RECORDS_MAX {

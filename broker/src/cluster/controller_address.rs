@@ -14,7 +14,6 @@ use super::Cluster;
 use crate::limits::MAINTENANCE_INTERVAL;
 use crate::peers::subjects;
 
-/// Release 0.5.0 ignores it, and responds with the controller.
 #[derive(Clone, PartialEq, prost::Message)]
 struct AddressRequest {
     /// The node that is wanted instead of the controller.

@@ -11,7 +11,6 @@ use thalweg_cluster::message::{
     Answer, ControllerCommand, ControllerReply, Join, Names, NamesAndSettings, Nothing,
     ProducerIds, Question, Refused, RegisterAs, uuid,
 };
-use thalweg_metadata::MetadataRecord;
 use thalweg_metadata::config::StaticConfigs;
 use thalweg_metadata::config::check_joining_bucket;
 use thalweg_metadata::controller::{CreateTopics, Outcome};
@@ -285,32 +284,9 @@ impl Cluster {
         }
     }
 
-    /// Whether every node reads the records that 0.2.0 does not know.
-    pub(super) fn supports_new_records(&self) -> bool {
-        let image = self.image();
-        let quorum = image.quorum();
-        image.allows_sole_voters()
-            || quorum.members().nth(1).is_none()
-            || quorum
-                .members()
-                .any(|(node, _)| quorum.role(node) != Role::Combined)
-    }
-
-    /// The response to a node whose role cannot be recorded yet.
-    fn postpone(&self, node: BrokerId, role: Role) -> Option<ControllerReply> {
-        let must_wait = self.image().quorum().role(node) != role && !self.supports_new_records();
-        let reason = "separate roles need all nodes running and upgraded";
-        must_wait.then(|| ControllerReply::Unknown(reason.to_owned()))
-    }
-
     async fn register(self: &Rc<Self>, record: &Bytes, role: Role) -> ControllerReply {
-        if let Ok(MetadataRecord::BrokerRegistered(node)) = MetadataRecord::decode(record)
-            && let Some(retry_later) = self.postpone(node.id, role)
-        {
-            return retry_later;
-        }
         let registered = self
-            .command(|controller| controller::register_as(controller, record, role))
+            .command(|controller| controller::register(controller, record, role))
             .await;
         // Its role may have changed.
         match self.command(|controller| controller.choose_voters()).await {
@@ -322,16 +298,9 @@ impl Cluster {
     /// Admits a node to the cluster.
     async fn admit_node(self: &Rc<Self>, join: &Join) -> ControllerReply {
         let node = BrokerId(join.node);
-        if let Some(retry_later) =
-            self.postpone(node, Role::from_code(join.role).unwrap_or_default())
-        {
-            return retry_later;
-        }
-
         let own_bucket = self.config.bucket_location();
-        if let Err(reason) =
-            check_joining_bucket(&self.image(), &own_bucket, join.bucket.as_deref())
-        {
+        let bucket = join.bucket.as_deref().unwrap_or_default();
+        if let Err(reason) = check_joining_bucket(&self.image(), &own_bucket, bucket) {
             let reason = format!("cannot join the cluster: {reason}");
             return refused(ErrorCode::InvalidRequest, reason);
         }
@@ -353,11 +322,19 @@ impl Cluster {
             sleep(CONTROLLER_POLL_INTERVAL).await;
         }
 
-        let replica = match self
-            .command(|controller| controller::admit(controller, join))
-            .await
-        {
-            Ok(replica) => replica,
+        // The format is checked within the command, so that no other one raises it meanwhile.
+        let admitted = self.command(|controller| {
+            let Outcome { mut records, reply } = controller::admit(controller, join);
+            let reply = (join.format >= controller.image().format().into()).then_some(reply);
+            records.retain(|_| reply.is_some());
+            Outcome { records, reply }
+        });
+        let replica = match admitted.await {
+            Ok(Some(replica)) => replica,
+            Ok(None) => {
+                let reason = "cannot join the cluster: it has data format 6, which this node's release cannot read; upgrade this node to 0.7.0 or later";
+                return refused(ErrorCode::InvalidRequest, reason.to_owned());
+            }
             Err(error) => return failed(&error),
         };
         if let Err(error) = self.command(|controller| controller.choose_voters()).await {

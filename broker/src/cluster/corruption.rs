@@ -19,7 +19,7 @@ use crate::limits::{
     REPAIR_TIMEOUT,
 };
 use crate::partition::scrub::Pass;
-use crate::peers::{RequestError, subjects};
+use crate::peers::subjects;
 use crate::task::spawn_local;
 
 const INTACT: &[u8] = &[1];
@@ -177,14 +177,7 @@ async fn await_verification(
     partition: TopicPartition,
 ) -> Option<()> {
     let request = Partitions::of(&[partition]).encode_to_vec().into();
-    match cluster
-        .peers
-        .request(leader, subjects::VERIFY_REPLICA, request, REPAIR_TIMEOUT)
-        .await
-    {
-        Ok(response) => (response == INTACT).then_some(()),
-        // Earlier releases cannot verify a replica.
-        Err(RequestError::NotHandled) => Some(()),
-        Err(RequestError::NotSent | RequestError::Refused(_) | RequestError::Lost) => None,
-    }
+    let peers = &cluster.peers;
+    let response = peers.request(leader, subjects::VERIFY_REPLICA, request, REPAIR_TIMEOUT);
+    (response.await.ok()? == INTACT).then_some(())
 }

@@ -274,6 +274,7 @@ async fn join(
             role: cluster.config.role().code(),
             bucket: Some(cluster.config.bucket_location()),
             incarnation: Bytes::copy_from_slice(cluster.incarnation.as_bytes()),
+            format: thalweg_metadata::record::FORMAT.into(),
         })),
     };
 

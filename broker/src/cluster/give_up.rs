@@ -17,7 +17,7 @@ use super::ways_out::RECOVER;
 use crate::limits::{
     GIVE_UP_TIMEOUT, GUARD_WAITING_INTERVAL, OFFLINE_PARTITIONS_LOGGED_MAX, PEER_REDIAL_MAX,
 };
-use crate::peers::{RequestError, subjects};
+use crate::peers::subjects;
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct GiveUpRequest {
@@ -143,9 +143,6 @@ impl Cluster {
         let pending = (self.peers).request(node, subjects::GIVE_UP, payload, 2 * GIVE_UP_TIMEOUT);
         match pending.await.map(message::read) {
             Ok(Some(response)) => response,
-            Err(RequestError::NotHandled) => refused(format!(
-                "node {node} runs a release that cannot give up nodes: upgrade it first"
-            )),
             Ok(None) | Err(_) => refused(format!("node {node} did not respond: try again")),
         }
     }

@@ -21,7 +21,7 @@ use tokio::time::sleep;
 
 use super::Cluster;
 use crate::limits::{LENDER_IDLE_MAX, LENDER_POLL_INTERVAL, REPAIR_TIMEOUT};
-use crate::peers::{RequestError, subjects};
+use crate::peers::subjects;
 use crate::task::spawn_local;
 
 /// A [`Wanted`].
@@ -137,14 +137,8 @@ impl Cluster {
             return Some(self.lend(request).await);
         }
         let payload = request.encode_to_vec().into();
-        match self
-            .peers
-            .request(node, subjects::LEND, payload, REPAIR_TIMEOUT)
-            .await
-        {
-            Err(RequestError::NotHandled) => Some(LendResponse::default()),
-            response => message::read(response.ok()?),
-        }
+        let response = (self.peers).request(node, subjects::LEND, payload, REPAIR_TIMEOUT);
+        message::read(response.await.ok()?)
     }
 
     async fn lend(self: &Rc<Self>, request: LendRequest) -> LendResponse {

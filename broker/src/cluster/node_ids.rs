@@ -11,7 +11,7 @@ use super::Cluster;
 use super::boot::BootError;
 use crate::lifecycle::exec_again;
 use crate::limits::CONTROLLER_TIMEOUT;
-use crate::peers::{RequestError, subjects};
+use crate::peers::subjects;
 use crate::storage::data_dir::DataDir;
 
 /// The id of a node that founds a cluster.
@@ -66,18 +66,12 @@ async fn serve(cluster: &Rc<Cluster>, is_forwarded: bool, payload: Bytes) -> Opt
     let controller = cluster.controller().filter(|_| !is_forwarded)?;
     let peers = &cluster.peers;
     let response = peers.request(controller, subjects::NODE_ID, payload, CONTROLLER_TIMEOUT);
-    read_response(response.await, current)
+    read_response(response.await.ok()?)
 }
 
-/// A release that assigns no ids leaves the node its `current` one.
-fn read_response(response: Result<Bytes, RequestError>, current: BrokerId) -> Option<BrokerId> {
-    match response {
-        Ok(response) => message::read::<NodeIdResponse>(response)?
-            .node
-            .map(BrokerId),
-        Err(RequestError::NotHandled) => Some(current),
-        Err(RequestError::NotSent | RequestError::Refused(_) | RequestError::Lost) => None,
-    }
+fn read_response(response: Bytes) -> Option<BrokerId> {
+    let response = message::read::<NodeIdResponse>(response)?;
+    response.node.map(BrokerId)
 }
 
 /// Whether this node's id may still change.
@@ -94,7 +88,8 @@ pub(super) async fn request(cluster: &Cluster, data: &DataDir, address: &str) ->
     let request = Bytes::from(request.encode_to_vec());
     let peers = &cluster.peers;
     let response = peers.request_at(address, subjects::NODE_ID, request, CONTROLLER_TIMEOUT);
-    read_response(response.await.map(|(_, bytes)| bytes), cluster.broker)
+    let (_, response) = response.await.ok()?;
+    read_response(response)
 }
 
 /// Returns if this node has the id already. Otherwise it stores the id and replaces the process,

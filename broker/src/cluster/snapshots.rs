@@ -1,10 +1,15 @@
-//! The controller writes snapshots of the metadata log and deletes what precedes them (ADR 0022).
+//! The controller writes snapshots of the metadata log and deletes what precedes them, and raises
+//! the data format once all members read it (ADR 0022).
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use futures_util::future::join_all;
 use thalweg_cluster::snapshot;
+use thalweg_metadata::record::{FORMAT, FormatRaised};
+use thalweg_metadata::{MetadataImage, MetadataRecord};
 use thalweg_model::Offset;
 use tokio::task::spawn_blocking;
 
@@ -12,7 +17,6 @@ use super::Cluster;
 use crate::limits::{CONTROLLER_TIMEOUT, MAINTENANCE_INTERVAL};
 use crate::partition::housekeeping::{checkpoint, checkpoint_removals};
 use crate::peers::subjects;
-use crate::task::spawn_local;
 
 /// The minimum number of records between two snapshots: about 100 kB.
 const RECORDS_MIN: i64 = 2_000;
@@ -20,8 +24,7 @@ const RECORDS_MIN: i64 = 2_000;
 /// The maximum number of records in a snapshot, which is one batch: about 20 MB.
 const RECORDS_MAX: usize = 250_000;
 
-/// Must be called early: a node's registration may wait until all nodes have confirmed their
-/// release.
+/// Answers the controller's requests for a confirmation, with the data format that this node reads.
 pub(super) fn listen(cluster: &Rc<Cluster>) {
     let weak = Rc::downgrade(cluster);
     cluster
@@ -32,7 +35,7 @@ pub(super) fn listen(cluster: &Rc<Cluster>) {
                 let offset = request.try_get_i64().ok().and_then(Offset::from_wire);
                 match cluster.zip(offset) {
                     Some((cluster, offset)) if confirm(&cluster, offset).await => {
-                        Bytes::copy_from_slice(&snapshot::FORMAT.to_be_bytes())
+                        Bytes::copy_from_slice(&FORMAT.to_be_bytes())
                     }
                     _ => Bytes::new(),
                 }
@@ -41,7 +44,6 @@ pub(super) fn listen(cluster: &Rc<Cluster>) {
 }
 
 pub(super) async fn snapshot_loop(cluster: Rc<Cluster>) {
-    spawn_local(await_sole_voters(Rc::clone(&cluster)));
     let mut too_large_at = None;
     loop {
         tokio::time::sleep(MAINTENANCE_INTERVAL).await;
@@ -64,68 +66,40 @@ async fn confirm(cluster: &Cluster, offset: Offset) -> bool {
     checkpoint_removals(&cluster.partitions).await
 }
 
-async fn confirm_all(cluster: &Cluster, offset: Offset) -> Option<()> {
+/// Has every member confirm the offset. Returns the newest data format that all of them read.
+async fn confirm_all(cluster: &Cluster, offset: Offset, timeout: Duration) -> Option<i16> {
     let image = cluster.image();
+    let peers = image.quorum().members().map(|(id, _)| id);
+    let peers = Vec::from_iter(peers.filter(|&id| id != cluster.broker));
+    peers.iter().all(|&id| cluster.is_live(id)).then_some(())?;
+
     let request = Bytes::copy_from_slice(&offset.value().to_be_bytes());
-    for (peer, _) in image
-        .quorum()
-        .members()
-        .filter(|(id, _)| *id != cluster.broker)
-    {
-        let response = cluster
-            .peers
-            .request(
-                peer,
-                subjects::CONFIRM_SNAPSHOT,
-                request.clone(),
-                CONTROLLER_TIMEOUT,
-            )
-            .await;
-        if response.ok()?.try_get_i16().ok()? < snapshot::FORMAT {
-            return None;
-        }
+    let subject = subjects::CONFIRM_SNAPSHOT;
+    let ask = |&id| cluster.peers.request(id, subject, request.clone(), timeout);
+    let mut format = FORMAT;
+    for response in join_all(peers.iter().map(ask)).await {
+        format = format.min(response.ok()?.try_get_i16().ok()?);
     }
-    confirm(cluster, offset).await.then_some(())
+    confirm(cluster, offset).await.then_some(format)
 }
 
-/// Tries after each metadata change, so that a new cluster tolerates the loss of a node as soon as
-/// it has formed.
-async fn await_sole_voters(cluster: Rc<Cluster>) {
-    while !cluster.image().allows_sole_voters() {
-        let changed = cluster.image_changed();
-        allow_sole_voters(&cluster).await;
-        let _changed_or_due = tokio::time::timeout(MAINTENANCE_INTERVAL, changed).await;
+/// Returns a command's records in a form that every member reads. The first ones that need data
+/// format 6 raise it, if all members confirm it now. No node joins meanwhile, as that is a command.
+pub(super) async fn readable_by_all(
+    cluster: &Cluster,
+    image: &MetadataImage,
+    mut records: Vec<MetadataRecord>,
+) -> Vec<MetadataRecord> {
+    if image.format() >= FORMAT || !records.iter().any(MetadataRecord::has_old_form) {
+        return records;
     }
-}
-
-/// A node that reads snapshots also reads the records about sole voters (ADR 0033).
-async fn allow_sole_voters(cluster: &Rc<Cluster>) -> Option<()> {
-    let confirmed_image = cluster.image();
-    let is_cluster = confirmed_image.quorum().members().nth(1).is_some();
-    if confirmed_image.allows_sole_voters() || !is_cluster || !cluster.is_controller() {
-        return None;
+    if confirm_all(cluster, Offset::ZERO, MAINTENANCE_INTERVAL).await != Some(FORMAT) {
+        return image.to_old_form(records);
     }
-
-    // Separate roles imply that all nodes are upgraded, including any that is down.
-    if !cluster.supports_new_records() {
-        confirm_all(cluster, Offset::ZERO).await?;
-    }
-
-    let allowed = cluster.command(|controller| {
-        let mut outcome = controller.allow_sole_voters();
-        if controller.image().quorum() != confirmed_image.quorum() {
-            outcome.records.clear();
-        }
-        outcome
-    });
-    allowed.await.ok()?;
-    if cluster.image().allows_sole_voters() {
-        tracing::info!(
-            "all nodes support sole voters: partitions with two replicas now tolerate the loss of one"
-        );
-    }
-
-    Some(())
+    records.push(MetadataRecord::FormatRaised(FormatRaised {
+        format: FORMAT,
+    }));
+    records
 }
 
 /// Trims the log to the latest snapshot, and writes a new one if it is due. A failed step is
@@ -139,8 +113,7 @@ async fn trim(cluster: &Rc<Cluster>, too_large_at: &mut Option<Offset>) -> Optio
 
     let start = cluster.follower.borrow().snapshot_offset();
     if start > marks.log_start {
-        confirm_all(cluster, Offset::ZERO).await?;
-        confirm_all(cluster, start).await?;
+        confirm_all(cluster, start, CONTROLLER_TIMEOUT).await?;
         if let Err(wait) = cluster.partitions.delete_records(group, Some(start)).ok()? {
             wait.outcome(&cluster.partitions).await?.ok()?;
         }
@@ -152,12 +125,9 @@ async fn trim(cluster: &Rc<Cluster>, too_large_at: &mut Option<Offset>) -> Optio
     if cluster.follower.borrow().is_snapshot_due(RECORDS_MIN)
         && too_large_at.is_none_or(|at| applied - at > RECORDS_MIN)
     {
-        let confirmed_image = cluster.image();
-        confirm_all(cluster, Offset::ZERO).await?;
+        // A snapshot is of no use until every member can confirm it.
+        confirm_all(cluster, Offset::ZERO, CONTROLLER_TIMEOUT).await?;
         let turn = cluster.begin_command().await.ok()?;
-        if turn.image.quorum() != confirmed_image.quorum() {
-            return None;
-        }
         let image = Arc::clone(&turn.image);
         let build = move || Some(snapshot::of(&image)).filter(|it| it.len() <= RECORDS_MAX);
         let Some(records) = spawn_blocking(build).await.ok()? else {

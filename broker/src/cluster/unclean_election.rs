@@ -155,13 +155,6 @@ impl Cluster {
         let mut obstacles = BTreeSet::new();
         for chunk in partitions.chunks(PARTITIONS_MAX) {
             let image = self.image();
-            if !self.supports_new_records() {
-                return Err(RequestError::Refused {
-                    code: ErrorCode::EligibleLeadersNotAvailable,
-                    reason: "unclean election needs all nodes upgraded".to_owned(),
-                });
-            }
-
             let known = chunk.iter().filter_map(|&id| image.partition(id));
             let brokers: BTreeSet<_> = known.flat_map(|partition| partition.brokers()).collect();
             let mut responses = Vec::new();
@@ -183,7 +176,7 @@ impl Cluster {
             }
             let term_after = |known| term_of_election(known, self.clock.now().wall);
             let elected = self
-                .command(|controller| controller.elect_unclean_with(&choices, &term_after))
+                .command(|controller| controller.elect_unclean(&choices, &term_after))
                 .await;
             match elected.map_err(|error| RequestError::Unknown(error.to_string()))? {
                 0 => {}
@@ -229,7 +222,7 @@ impl Cluster {
         });
         let mut lacking: BTreeMap<_, _> = lacking.collect();
 
-        for &(node, _) in responses.iter().filter(|(_, ends)| ends.salvages()) {
+        for &(node, _) in responses.iter().filter(|(_, ends)| !ends.is_empty()) {
             let own = lacking
                 .iter_mut()
                 .filter(|(_, (partition, ..))| partition.brokers().any(|broker| broker == node));

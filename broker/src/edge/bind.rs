@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use thalweg_link::survey::{self, Bound};
 use thalweg_metadata::controller::{EdgeClaim, Refusal, core_topic};
-use thalweg_model::{ErrorCode, Offset};
+use thalweg_model::Offset;
 
 use super::Edges;
 use crate::random::random_uuid;
@@ -12,16 +12,6 @@ use crate::random::random_uuid;
 impl Edges {
     pub(crate) async fn bind(&self, claim: &EdgeClaim) -> Result<(), Refusal> {
         let (image, name) = (self.cluster.image(), core_topic(&claim.edge, &claim.topic));
-        if image.edge_bindings().next().is_none() {
-            let mut nodes = self.links.request_reports("").await.into_iter();
-            if let Some((node, _)) = nodes.find(|(_, report)| report.is_none()) {
-                let reason = format!(
-                    "the first edge needs every node of the core running and upgraded, but node {node} is down or has an earlier release"
-                );
-                return Err(Refusal::new(ErrorCode::InvalidRequest, reason));
-            }
-        }
-
         let needs_ends = image.topic(&name).is_some_and(|topic| {
             let bound = image.edge_binding(topic.id);
             bound.is_none_or(|bound| bound.is_released)

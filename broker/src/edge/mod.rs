@@ -31,7 +31,6 @@ use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::environment::Environment;
 use crate::limits::EDGE_CHECKS_AT_ONCE;
-use crate::links::Links;
 use crate::partition::Partitions;
 use crate::records::read::Reader;
 use crate::records::write::Writer;
@@ -45,7 +44,6 @@ pub(crate) struct Edges {
     partitions: Rc<Partitions>,
     cluster: Rc<Cluster>,
     transforms: Rc<Transforms>,
-    links: Rc<Links>,
     /// A client of this cluster with the broker's own permissions.
     local: OnceCell<Client>,
     /// By the id of the bound topic.
@@ -64,7 +62,6 @@ impl Edges {
         partitions: &Rc<Partitions>,
         cluster: &Rc<Cluster>,
         transforms: &Rc<Transforms>,
-        links: &Rc<Links>,
         reader: &Rc<Reader>,
     ) -> Result<Rc<Self>, String> {
         let settings = env.config.edge();
@@ -75,7 +72,6 @@ impl Edges {
             partitions: Rc::clone(partitions),
             cluster: Rc::clone(cluster),
             transforms: Rc::clone(transforms),
-            links: Rc::clone(links),
             local: OnceCell::new(),
             contacts: RefCell::default(),
             checks: Semaphore::new(EDGE_CHECKS_AT_ONCE),

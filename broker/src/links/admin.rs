@@ -127,17 +127,6 @@ impl Links {
         };
 
         let trial = LinkSyncer::new(&self.config, Arc::new(link.clone())).map_err(invalid)?;
-        if let Some((node, _)) = self
-            .request_reports("")
-            .await
-            .iter()
-            .find(|(_, report)| report.is_none())
-        {
-            return Err(invalid(format!(
-                "links need every node running and upgraded, but node {node} is down or has an earlier release"
-            )));
-        }
-
         let (catalog, image) = (
             trial.catalog().await.map_err(invalid)?,
             self.cluster.image(),

@@ -8,7 +8,7 @@ use prost::Message;
 use thalweg_link::report::{FORMAT, NodeReport, PartitionReport, Reports};
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::record::MirrorSet;
-use thalweg_model::{BrokerId, LeaderEpoch};
+use thalweg_model::LeaderEpoch;
 use thalweg_replica::{MirrorError, MirrorPhase};
 
 use super::Links;
@@ -99,9 +99,8 @@ impl Links {
         })
     }
 
-    /// The report of every member of the cluster; none from one that is down or has a release
-    /// without links.
-    pub(crate) async fn request_reports(&self, link: &str) -> Vec<(BrokerId, Option<NodeReport>)> {
+    /// The reports of the nodes that respond.
+    pub(super) async fn collect_reports(&self, link: &str) -> Reports {
         let request = async |node| {
             if node == self.cluster.node_id() {
                 return Some(self.report(link));
@@ -112,28 +111,12 @@ impl Links {
                 .peers
                 .request(node, subjects::LINK_REPORT, name, LINK_REPORT_TIMEOUT)
                 .await;
-            NodeReport::decode(response.ok()?)
-                .ok()
-                .filter(|report| report.format >= FORMAT)
+            NodeReport::decode(response.ok()?).ok()
         };
 
-        let image = self.cluster.image();
-        let mut nodes: Vec<_> = image.quorum().members().map(|(node, _)| node).collect();
-        nodes.extend(image.nodes().map(|node| node.id));
-        nodes.sort_unstable();
-        nodes.dedup();
-        let reports = join_all(nodes.iter().map(|&node| request(node))).await;
-        nodes.into_iter().zip(reports).collect()
-    }
-
-    pub(super) async fn collect_reports(&self, link: &str) -> Reports {
-        let mut reports = Reports::default();
-        for report in self
-            .request_reports(link)
-            .await
-            .into_iter()
-            .filter_map(|(_, report)| report)
-        {
+        let (image, mut reports) = (self.cluster.image(), Reports::default());
+        let responses = join_all(image.nodes().map(|node| request(node.id))).await;
+        for report in responses.into_iter().flatten() {
             reports.add(report);
         }
         reports

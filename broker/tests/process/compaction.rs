@@ -8,9 +8,11 @@ use bytes::Bytes;
 use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord, StoredBatch};
 use thalweg_model::random::SplitMix64;
 use thalweg_model::{LeaderEpoch, Offset, Timestamp};
+use thalweg_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use thalweg_wire::messages::{FetchRequest, ListOffsetsRequest};
 
 use crate::commands::run_ok;
-use crate::harness::{Broker, Client, env_number, eventually_within};
+use crate::harness::{Broker, Client, env_number, eventually, eventually_within, fetch_request};
 use crate::views::create_view;
 
 const TOPIC: &str = "table";
@@ -83,6 +85,60 @@ pub(crate) fn size(folder: &Path) -> u64 {
         Err(_gone) => 0,
     });
     sizes.sum()
+}
+
+#[test]
+fn fetch_and_the_timestamps_of_older_workers_report_an_expired_tombstone() {
+    let dir = tempfile::tempdir().unwrap();
+    let overrides = [
+        "log.cleanup.policy=compact",
+        "log.roll.ms=50",
+        "log.cleaner.backoff.ms=50",
+        "log.cleaner.min.cleanable.ratio=0.01",
+        "log.cleaner.delete.retention.ms=1",
+    ];
+    let broker = Broker::start_with(dir.path(), &overrides);
+    let mut client = broker.connect();
+    client.create_topic(TOPIC).unwrap();
+    let updates = batch(&[(1, Some(vec![1])), (1, None)]);
+    assert_eq!(client.produce(TOPIC, 0, updates).unwrap(), (0, 0));
+
+    let mut request = fetch_request(TOPIC, 0, 0);
+    let fetch = |client: &mut Client, request: &FetchRequest| {
+        let mut response = client.call(request, 12).unwrap();
+        response.responses.remove(0).partitions.remove(0)
+    };
+    assert_eq!(fetch(&mut client, &request).removals.leader_epoch, -1);
+    request.only_removals = true;
+    assert!(eventually(|| {
+        client
+            .produce(TOPIC, 0, batch(&[(2, Some(vec![2]))]))
+            .unwrap();
+        fetch(&mut client, &request).removals.tombstones_until == 2
+    }));
+    let data = fetch(&mut client, &request);
+    assert_eq!((data.error_code, data.records), (0, Some(Bytes::new())));
+    let removals = data.removals;
+    assert!(removals.rewritten_until >= 2);
+    assert_eq!((removals.unknown_until, removals.keyless_until), (0, 0));
+
+    let lookup = |timestamp| ListOffsetsTopic {
+        name: TOPIC.into(),
+        partitions: vec![ListOffsetsPartition {
+            timestamp,
+            ..ListOffsetsPartition::default()
+        }],
+    };
+    let request = ListOffsetsRequest {
+        topics: [-1002, -1003, -1004].map(lookup).into(),
+        ..ListOffsetsRequest::default()
+    };
+    let topics = client.call(&request, 7).unwrap().topics;
+    let found = topics.iter().map(|it| &it.partitions[0]);
+    assert_eq!(
+        Vec::from_iter(found.map(|it| (it.leader_epoch, it.offset))),
+        [0, 2, 0].map(|offset| (removals.leader_epoch, offset))
+    );
 }
 
 #[test]

@@ -21,11 +21,6 @@ pub(crate) fn paired() -> (TestCluster, TrackedProducer) {
     let mut written = TrackedProducer::new(&cluster);
     written.write(&cluster, 5);
     await_replicas(&cluster, &[1, 2]);
-    let is_enabled = eventually(|| {
-        let mut nodes = cluster.running.iter().flatten();
-        nodes.any(|node| node.log().contains("now tolerate the loss of one"))
-    });
-    assert!(is_enabled);
     (cluster, written)
 }
 

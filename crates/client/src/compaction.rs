@@ -5,13 +5,11 @@ use std::collections::BTreeMap;
 use thalweg_model::ErrorCode;
 use thalweg_wire::ApiKey;
 use thalweg_wire::messages::describe_compaction_response::CompactedPartition;
-use thalweg_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use thalweg_wire::messages::{DescribeCompactionRequest, ListOffsetsRequest};
+use thalweg_wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use thalweg_wire::messages::{DescribeCompactionRequest, FetchRequest};
 
+use crate::fetcher::FETCH_VERSION_WITH_NAMES;
 use crate::{Client, ClientError, check};
-
-/// The timestamps with which ListOffsets asks our brokers what compaction has removed.
-const REMOVALS: [i64; 4] = [-1001, -1002, -1003, -1004];
 
 impl Client {
     /// The compaction status of partitions, with one request per leader. It omits partitions that
@@ -40,7 +38,7 @@ impl Client {
 
     /// For each partition, its leader epoch, and the offsets after its last rewritten segment, record
     /// with an unknown history, expired tombstone, and record that was dropped for lack of a key. It
-    /// omits the partitions of release 0.4.0, and returns `None` for another product's brokers.
+    /// returns `None` if a leader does not tell that, as with Apache Kafka.
     pub async fn removals(
         &self,
         topic: &str,
@@ -52,31 +50,39 @@ impl Client {
             if broker.version_of(ApiKey::DescribeCompaction).is_err() {
                 return Ok(None);
             }
-            let lookup = |timestamp| ListOffsetsTopic {
-                name: topic.into(),
-                partitions: Vec::from_iter(partitions.iter().map(|index| ListOffsetsPartition {
-                    partition_index: *index,
-                    timestamp,
-                    ..ListOffsetsPartition::default()
-                })),
+            let partitions = partitions.into_iter().map(|partition| FetchPartition {
+                partition,
+                // A broker that ignores the tagged field has no records there.
+                fetch_offset: -1,
+                ..FetchPartition::default()
+            });
+            let request = FetchRequest {
+                only_removals: true,
+                topics: vec![FetchTopic {
+                    topic: topic.into(),
+                    partitions: partitions.collect(),
+                    ..FetchTopic::default()
+                }],
+                ..FetchRequest::default()
             };
-            let request = ListOffsetsRequest {
-                replica_id: -1,
-                topics: REMOVALS.map(lookup).into(),
-                timeout_ms: self.timeout_ms(),
-                ..ListOffsetsRequest::default()
-            };
-            let response = broker.send(&request).await?;
-            for (at, answer) in (0..REMOVALS.len()).zip(&response.topics) {
-                let entries = answer.partitions.iter();
-                for entry in
-                    entries.filter(|it| it.error_code != ErrorCode::UnsupportedVersion.code())
-                {
-                    let index = entry.partition_index;
-                    check(entry.error_code, &format!("partition {index} of '{topic}'"))?;
-                    let (epoch, offsets) = found.entry(index).or_insert((0, [i64::MAX; 4]));
-                    (*epoch, offsets[at]) = (entry.leader_epoch, entry.offset);
+            let response = broker.send_at_most(&request, FETCH_VERSION_WITH_NAMES);
+            let response = response.await?;
+            check(response.error_code, "Fetch")?;
+            for data in response.responses.into_iter().flat_map(|it| it.partitions) {
+                let (index, removals) = (data.partition_index, data.removals);
+                if data.error_code != ErrorCode::OffsetOutOfRange.code() {
+                    check(data.error_code, &format!("partition {index} of '{topic}'"))?;
                 }
+                if removals.leader_epoch < 0 {
+                    return Ok(None);
+                }
+                let offsets = [
+                    removals.rewritten_until,
+                    removals.unknown_until,
+                    removals.tombstones_until,
+                    removals.keyless_until,
+                ];
+                found.insert(index, (removals.leader_epoch, offsets));
             }
         }
         Ok(Some(found))

@@ -243,13 +243,9 @@ impl Connection {
         self.decode::<R>(&frame, version)
     }
 
-    /// Sends a request that has no response (a produce request with `acks=0`).
-    pub async fn send_oneway<R: Request>(&self, request: &R) -> Result<(), ClientError> {
-        self.send_oneway_at_most(request, i16::MAX).await
-    }
-
-    /// As [`Self::send_oneway`], in a version no higher than `version_max`.
-    pub(crate) async fn send_oneway_at_most<R: Request>(
+    /// Sends a request that has no response (a produce request with `acks=0`), in a version no
+    /// higher than `version_max`.
+    pub(crate) async fn send_oneway<R: Request>(
         &self,
         request: &R,
         version_max: i16,

@@ -294,10 +294,6 @@ impl Client {
         }
     }
 
-    pub async fn ask<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
-        self.send(request).await
-    }
-
     /// The connection to one broker.
     pub fn broker(&self, id: i32) -> Boxed<'_, Arc<Connection>> {
         Box::pin(async move {

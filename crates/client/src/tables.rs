@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use thalweg_wire::ApiKey;
 use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
-use thalweg_wire::messages::describe_configs_response::DescribeConfigsResult;
 use thalweg_wire::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
@@ -28,18 +27,19 @@ pub const VALUE_BYTES_MAX: usize = 32_000;
 pub type Entries = BTreeMap<String, BTreeMap<String, String>>;
 
 impl Client {
-    /// Apache Kafka would log each request for an unknown resource type as an error.
-    async fn may_store_tables(&self) -> Result<bool, ClientError> {
+    /// Whether the brokers store entries. Apache Kafka does not, and would log each request for an
+    /// unknown resource type as an error.
+    pub async fn stores_tables(&self) -> Result<bool, ClientError> {
         let broker = self.destination(ApiKey::DescribeConfigs, false).await?;
         Ok(broker.version_of(ApiKey::DescribeCompaction).is_ok())
     }
 
-    async fn describe_tables(
-        &self,
-        topic: Option<&str>,
-    ) -> Result<Vec<DescribeConfigsResult>, ClientError> {
-        if !self.may_store_tables().await? {
-            return Ok(Vec::new());
+    /// Returns the entries of a topic with the states of all its direct and indirect inputs, or else
+    /// the entries of all topics that the user may read or write.
+    pub async fn table_entries(&self, topic: Option<&str>) -> Result<Entries, ClientError> {
+        let mut entries = Entries::new();
+        if !self.stores_tables().await? {
+            return Ok(entries);
         }
         let request = DescribeConfigsRequest {
             resources: vec![DescribeConfigsResource {
@@ -49,22 +49,7 @@ impl Client {
             }],
             ..DescribeConfigsRequest::default()
         };
-        Ok(self.send(&request).await?.results)
-    }
-
-    /// Whether the brokers store entries. Those of release 0.5.0 do not.
-    pub async fn stores_tables(&self) -> Result<bool, ClientError> {
-        Ok(self
-            .describe_tables(Some("/"))
-            .await?
-            .iter()
-            .any(|it| it.error_code == 0))
-    }
-
-    /// Returns the entries of a topic with the states of all its direct and indirect inputs, or else
-    /// the entries of all topics that the user may read or write.
-    pub async fn table_entries(&self, topic: Option<&str>) -> Result<Entries, ClientError> {
-        let (results, mut entries) = (self.describe_tables(topic).await?, Entries::new());
+        let results = self.send(&request).await?.results;
         for config in results.into_iter().flat_map(|it| it.configs) {
             if let Some(((topic, key), value)) = config.name.split_once('/').zip(config.value) {
                 entries
@@ -79,7 +64,7 @@ impl Client {
     /// Sets entries, and removes those whose values are empty. Returns the topics for which the
     /// brokers have done so.
     pub async fn set_table_entries(&self, entries: &Entries) -> Result<Vec<String>, ClientError> {
-        if entries.is_empty() || !self.may_store_tables().await? {
+        if entries.is_empty() || !self.stores_tables().await? {
             return Ok(Vec::new());
         }
         let resources = entries.iter().map(|(topic, values)| AlterConfigsResource {

@@ -42,16 +42,10 @@ pub fn join_response(image: &MetadataImage, controller: BrokerId, replica: Repli
     }
 }
 
-/// Registers a node that has both roles.
-#[must_use]
-pub fn register(controller: &Controller<'_>, record: &Bytes) -> Outcome<ControllerReply> {
-    register_as(controller, record, Role::Combined)
-}
-
 /// Registers a node, unless it was removed or cannot have this role. The voters have to be chosen
 /// again if its role changes.
 #[must_use]
-pub fn register_as(
+pub fn register(
     controller: &Controller<'_>,
     record: &Bytes,
     role: Role,

@@ -202,12 +202,15 @@ pub struct Join {
     /// Its role's code.
     #[prost(int32, tag = "4")]
     pub role: i32,
-    /// The location of its bucket for tiered storage, or empty. Earlier releases leave it out.
+    /// The location of its bucket for tiered storage, or empty.
     #[prost(string, optional, tag = "20")]
     pub bucket: Option<String>,
-    /// The id of its process. Earlier releases leave it out.
+    /// The id of its process.
     #[prost(bytes = "bytes", tag = "21")]
     pub incarnation: Bytes,
+    /// The newest data format that it reads; 0 before format 6.
+    #[prost(int32, tag = "22")]
+    pub format: i32,
 }
 
 /// A list of topic names.

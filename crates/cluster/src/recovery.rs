@@ -6,7 +6,8 @@
 
 use thalweg_metadata::controller::{MANUAL_VOTERS, voter_count};
 use thalweg_metadata::record::{
-    ClusterFounded, FeatureLevelSet, NodeJoined, NodeLeft, ProducerIdsAllocated, Role, VotersChosen,
+    ClusterFounded, FeatureLevelSet, NodeGivenUp, NodeJoined, NodeLeft, ProducerIdsAllocated, Role,
+    VotersChosen,
 };
 use thalweg_metadata::{MetadataImage, MetadataRecord as R};
 use thalweg_model::{BrokerId, ProducerId, ReplicaId, Timestamp, Uuid};
@@ -88,11 +89,6 @@ pub fn quorum_records(image: &MetadataImage, survivors: &[Survivor], now: Timest
     records
 }
 
-/// The feature level that marks a node as given up. Earlier releases keep and ignore it.
-fn given_up_feature(node: BrokerId) -> String {
-    format!("thalweg.given.up.{node}")
-}
-
 /// The records that mark the lost nodes as given up, and the other nodes as not. `image` is
 /// the one from before [`quorum_records`].
 #[must_use]
@@ -102,10 +98,8 @@ pub(crate) fn given_up_records(
 ) -> Vec<R> {
     let lost_before: Vec<_> = given_up(image).collect();
     let marks = image.nodes().map(|node| node.id).map(|node| {
-        R::FeatureLevelSet(FeatureLevelSet {
-            name: given_up_feature(node).into(),
-            level: i16::from(is_lost(node) || lost_before.contains(&node)),
-        })
+        let is_given_up = is_lost(node) || lost_before.contains(&node);
+        R::NodeGivenUp(NodeGivenUp { node, is_given_up })
     });
     marks.collect()
 }
@@ -113,7 +107,7 @@ pub(crate) fn given_up_records(
 /// The nodes that a recovery has given up, and that have not joined again.
 pub(crate) fn given_up(image: &MetadataImage) -> impl Iterator<Item = BrokerId> {
     let nodes = image.nodes().map(|node| node.id);
-    nodes.filter(|&node| has_left(image, node) && image.feature_level(&given_up_feature(node)) > 0)
+    nodes.filter(|&node| has_left(image, node) && image.was_given_up(node))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use thalweg_replica::Shard;
 use crate::{FollowError, committed, metadata_log};
 
 /// The format of the snapshots that this release reads and writes.
-pub const FORMAT: i16 = 1;
+const FORMAT: i16 = 1;
 
 fn marker() -> MetadataRecord {
     MetadataRecord::FeatureLevelSet(FeatureLevelSet {

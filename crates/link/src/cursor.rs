@@ -186,10 +186,6 @@ impl Cursor {
         (self.next, self.is_checked) = (self.end, false);
     }
 
-    pub fn doubt(&mut self) {
-        self.require_recheck();
-    }
-
     /// The position is out of range at a source whose log begins at `start`.
     pub fn on_out_of_range(&mut self, start: Offset) -> Result<(), Stop> {
         if start <= self.position() {

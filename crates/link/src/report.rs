@@ -49,13 +49,13 @@ pub struct PartitionReport {
     pub missed: u64,
 }
 
-/// A node's response. Every release that has links gives one, for any name.
+/// A node's response, which it gives for any name.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct NodeReport {
     /// The partitions of the link that the node leads.
     #[prost(message, repeated, tag = "1")]
     pub partitions: Vec<PartitionReport>,
-    /// The newest data format that the node can read.
+    /// Always [`FORMAT`]. A node of 0.6.0 ignores a report without it.
     #[prost(uint32, tag = "2")]
     pub format: u32,
 }

@@ -79,17 +79,8 @@ impl std::str::FromStr for Selector {
 
 impl Registry {
     /// Applies the next record of the topic. A record that cannot be read changes no schema.
+    /// A version that has no time of registration gets the record's timestamp.
     pub fn replay(
-        &mut self,
-        offset: i64,
-        key: &[u8],
-        value: Option<&[u8]>,
-    ) -> serde_json::Result<()> {
-        self.replay_with_timestamp(offset, None, key, value)
-    }
-
-    /// As [`Self::replay`]. A version that has no time of registration gets the record's timestamp.
-    pub fn replay_with_timestamp(
         &mut self,
         offset: i64,
         timestamp: Option<i64>,

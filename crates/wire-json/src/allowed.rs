@@ -64,10 +64,6 @@ impl Allowed {
             .filter(|entry| !entry.occurred && !entry.line.starts_with('?'));
         unused.map(|entry| entry.line.as_str())
     }
-
-    pub fn unneeded(&self) -> impl Iterator<Item = &str> {
-        self.unused()
-    }
 }
 
 fn parse(line: &str) -> Result<Entry> {

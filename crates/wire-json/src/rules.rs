@@ -117,10 +117,6 @@ impl<'a> Normalizer<'a> {
         self.value(api, value)
     }
 
-    pub fn answer(&mut self, step: &str, api: &str, value: Value) -> Value {
-        self.normalize(step, api, value)
-    }
-
     fn value(&mut self, path: &str, value: Value) -> Value {
         let value = match value {
             Value::Object(fields) => Value::Object(self.fields(path, fields)),

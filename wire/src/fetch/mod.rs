@@ -16,7 +16,7 @@ use thalweg_model::Uuid;
 
 use crate::Str;
 use crate::messages::fetch_response::{
-    AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint,
+    AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, Removals,
 };
 
 /// A part of a file that is sent without being read into memory here.
@@ -91,6 +91,8 @@ pub struct FetchedPartition<X> {
     pub diverging_epoch: Option<EpochEndOffset>,
     /// The current leader, if it is not this broker.
     pub current_leader: Option<LeaderIdAndEpoch>,
+    /// What compaction has removed, if the request asks for that.
+    pub removals: Option<Box<Removals>>,
     /// The record batches.
     pub records: Vec<Piece<X>>,
 }
@@ -109,6 +111,7 @@ impl<X> FetchedPartition<X> {
             preferred_read_replica: None,
             diverging_epoch: None,
             current_leader: None,
+            removals: None,
             records: Vec::new(),
         }
     }

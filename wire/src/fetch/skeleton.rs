@@ -114,6 +114,9 @@ impl<X: Extent> Skeleton<X> {
             if let Some(leader) = &partition.current_leader {
                 t.field(1, |e| leader.write(e, version));
             }
+            if let Some(removals) = &partition.removals {
+                t.field(20_000, |e| removals.write(e, version));
+            }
         });
     }
 

@@ -60,6 +60,14 @@ fn endpoint() -> NodeEndpoint {
     }
 }
 
+fn removals() -> Removals {
+    Removals {
+        leader_epoch: 3,
+        tombstones_until: 5,
+        ..Removals::default()
+    }
+}
+
 fn fetched() -> Fetched<FakeExtent> {
     let full = FetchedPartition {
         high_watermark: 10,
@@ -77,6 +85,7 @@ fn fetched() -> Fetched<FakeExtent> {
     let moved = FetchedPartition {
         current_leader: Some(leader()),
         diverging_epoch: Some(epoch()),
+        removals: Some(Box::new(removals())),
         ..FetchedPartition::failed(1, 6)
     };
     let tail = FetchedPartition {
@@ -117,6 +126,7 @@ fn generated() -> FetchResponse {
         aborted_transactions: None,
         current_leader: leader(),
         diverging_epoch: epoch(),
+        removals: removals(),
         records: Some(Bytes::new()),
         ..PartitionData::default()
     };

@@ -217,8 +217,6 @@ impl Field for TopicCodec {
 pub mod state {
     /// A topic whose partitions can be used.
     pub const TOPIC_PROVISIONED: u8 = 4;
-    /// A partition without a leader.
-    pub const PARTITION_OFFLINE: u8 = 0;
     /// A partition that can be used.
     pub const PARTITION_ONLINE: u8 = 1;
     /// A partition whose leader is offline.

@@ -34,6 +34,8 @@ pub struct FetchRequest {
     pub forgotten_topics_data: Vec<ForgottenTopic>,
     /// Versions 11+.
     pub rack_id: Str,
+    /// Versions 12+, tag 20000.
+    pub only_removals: bool,
 }
 
 impl Default for FetchRequest {
@@ -51,6 +53,7 @@ impl Default for FetchRequest {
             topics: Vec::new(),
             forgotten_topics_data: Vec::new(),
             rack_id: Str::default(),
+            only_removals: false,
         }
     }
 }
@@ -80,11 +83,13 @@ impl Element for FetchRequest {
             } else {
                 Str::default()
             },
+            only_removals: false,
         };
         d.tagged_fields(|d, tag| {
             match tag {
                 0 => m.cluster_id = d.nullable_string()?,
                 1 if version >= 15 => m.replica_state = ReplicaState::read(d, version)?,
+                20000 => m.only_removals = d.bool()?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -122,6 +127,11 @@ impl Element for FetchRequest {
             if version >= 15 && self.replica_state != ReplicaState::default() {
                 t.field(1, |e| {
                     self.replica_state.write(e, version);
+                });
+            }
+            if self.only_removals {
+                t.field(20000, |e| {
+                    e.bool(self.only_removals);
                 });
             }
         });

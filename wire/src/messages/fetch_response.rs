@@ -156,6 +156,8 @@ pub struct PartitionData {
     pub preferred_read_replica: i32,
     /// Versions 0+, nullable.
     pub records: Option<Bytes>,
+    /// Versions 12+, tag 20000.
+    pub removals: Removals,
 }
 
 impl Default for PartitionData {
@@ -172,6 +174,7 @@ impl Default for PartitionData {
             aborted_transactions: Some(Vec::new()),
             preferred_read_replica: -1,
             records: None,
+            removals: Removals::default(),
         }
     }
 }
@@ -192,12 +195,14 @@ impl Element for PartitionData {
             aborted_transactions: d.nullable_array(version)?,
             preferred_read_replica: if version >= 11 { d.i32()? } else { -1 },
             records: d.nullable_bytes()?,
+            removals: Removals::default(),
         };
         d.tagged_fields(|d, tag| {
             match tag {
                 0 => m.diverging_epoch = EpochEndOffset::read(d, version)?,
                 1 => m.current_leader = LeaderIdAndEpoch::read(d, version)?,
                 2 => m.snapshot_id = SnapshotId::read(d, version)?,
+                20000 => m.removals = Removals::read(d, version)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -232,6 +237,11 @@ impl Element for PartitionData {
             if self.snapshot_id != SnapshotId::default() {
                 t.field(2, |e| {
                     self.snapshot_id.write(e, version);
+                });
+            }
+            if self.removals != Removals::default() {
+                t.field(20000, |e| {
+                    self.removals.write(e, version);
                 });
             }
         });
@@ -381,6 +391,58 @@ impl Element for AbortedTransaction {
     fn write(&self, e: &mut Encoder, _version: i16) {
         e.i64(self.producer_id);
         e.i64(self.first_offset);
+        e.no_tagged_fields();
+    }
+}
+
+/// `Removals` of [`FetchResponse`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct Removals {
+    /// Versions 12+, default -1.
+    pub leader_epoch: i32,
+    /// Versions 12+.
+    pub rewritten_until: i64,
+    /// Versions 12+.
+    pub unknown_until: i64,
+    /// Versions 12+.
+    pub tombstones_until: i64,
+    /// Versions 12+.
+    pub keyless_until: i64,
+}
+
+impl Default for Removals {
+    fn default() -> Self {
+        Self {
+            leader_epoch: -1,
+            rewritten_until: 0,
+            unknown_until: 0,
+            tombstones_until: 0,
+            keyless_until: 0,
+        }
+    }
+}
+
+impl Element for Removals {
+    const MIN_WIRE_SIZE: usize = 37;
+
+    fn read(d: &mut Decoder<'_>, _version: i16) -> Result<Self, DecodeError> {
+        let m = Self {
+            leader_epoch: d.i32()?,
+            rewritten_until: d.i64()?,
+            unknown_until: d.i64()?,
+            tombstones_until: d.i64()?,
+            keyless_until: d.i64()?,
+        };
+        d.skip_tagged_fields()?;
+        Ok(m)
+    }
+
+    fn write(&self, e: &mut Encoder, _version: i16) {
+        e.i32(self.leader_epoch);
+        e.i64(self.rewritten_until);
+        e.i64(self.unknown_until);
+        e.i64(self.tombstones_until);
+        e.i64(self.keyless_until);
         e.no_tagged_fields();
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::message::{Kind, Message};
+use super::message::{Field, Kind, Message};
 use super::text;
 use crate::paths;
 
@@ -55,6 +55,8 @@ fn folder() -> PathBuf {
 
 /// The subfolder for Thalweg's own messages, which Kafka does not have.
 const OWN: &str = "own";
+/// The subfolder for the fields that Thalweg adds to Kafka's messages.
+const ADDED: &str = "added";
 
 /// Writes the groups, removes files of messages that are gone; returns how many files changed.
 pub(super) fn save(groups: &[Group]) -> Result<usize> {
@@ -63,6 +65,7 @@ pub(super) fn save(groups: &[Group]) -> Result<usize> {
 
     for path in files(&folder)? {
         let kept = path.starts_with(folder.join(OWN))
+            || path.starts_with(folder.join(ADDED))
             || groups.iter().any(|group| folder.join(&group.path) == path);
         if !kept {
             fs::remove_file(&path)?;
@@ -86,13 +89,32 @@ pub(super) fn save(groups: &[Group]) -> Result<usize> {
 
 /// Every message of the folder, in the order of the files' names.
 pub(super) fn load() -> Result<Vec<Message>> {
-    let mut messages = Vec::new();
+    let (mut messages, mut additions) = (Vec::new(), Vec::new());
     for path in files(&folder())? {
         let text = fs::read_to_string(&path)?;
         let found = text::parse(&text).with_context(|| path.display().to_string())?;
-        messages.extend(found);
+        if path.starts_with(folder().join(ADDED)) {
+            additions.extend(found);
+        } else {
+            messages.extend(found);
+        }
+    }
+    for added in additions {
+        let message = messages.iter_mut().find(|it| it.name == added.name);
+        let message = message.with_context(|| format!("there is no message {}", added.name))?;
+        add_fields(&mut message.fields, added.fields);
     }
     Ok(messages)
+}
+
+/// Appends the new fields. One that exists only leads to the new fields of its struct.
+fn add_fields(fields: &mut Vec<Field>, added: Vec<Field>) {
+    for field in added {
+        match fields.iter_mut().find(|it| it.name == field.name) {
+            Some(outer) => add_fields(&mut outer.fields, field.fields),
+            None => fields.push(field),
+        }
+    }
 }
 
 fn files(folder: &Path) -> Result<Vec<PathBuf>> {

@@ -18,17 +18,9 @@ fn a_throttled_copy_continues_after_its_leader_is_killed() {
     commit(&source, "g", "t", 1);
     let mut nodes = TestCluster::start_roles(&[BROKER, BROKER, CONTROLLER]);
     nodes.kill(1);
-    let error = cli_error(
-        nodes.node(0),
-        &format!("link create l --source 127.0.0.1:{}", source.port),
-    );
-    assert!(
-        error.contains("node 2 is down or has an earlier release"),
-        "{error}"
-    );
+    create(nodes.node(0), &source, "--throttle 1");
     nodes.start_missing();
 
-    create(nodes.node(0), &source, "--throttle 1");
     await_topic(nodes.node(0), "t", |topic| {
         topic["lag"]
             .as_i64()

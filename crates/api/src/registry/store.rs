@@ -77,7 +77,7 @@ impl Replayed {
         let registry = Arc::make_mut(&mut self.registry);
         fetched.for_each(|record| {
             let offset = record.offset.value();
-            if let Err(error) = registry.replay_with_timestamp(
+            if let Err(error) = registry.replay(
                 offset,
                 Some(record.timestamp.0),
                 record.key.unwrap_or_default(),

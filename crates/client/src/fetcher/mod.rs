@@ -27,7 +27,7 @@ use crate::{Client, ClientError, Connection, TopicPartition, check, is_same_topi
 use validation::{EpochEnds, Verdict};
 
 /// The last version that names topics. Later ones need their ids.
-const FETCH_VERSION_WITH_NAMES: i16 = 12;
+pub(crate) const FETCH_VERSION_WITH_NAMES: i16 = 12;
 
 /// The settings of a [`Fetcher`].
 #[derive(Clone, Copy, Debug)]

@@ -147,7 +147,7 @@ impl Delivery {
         queues: &mut Queues,
     ) -> Result<(), ClientError> {
         let (request, partitions) = self.next_request(queues);
-        let sent = connection.send_oneway_at_most(&request, PRODUCE_VERSION);
+        let sent = connection.send_oneway(&request, PRODUCE_VERSION);
         sent.await?;
         for partition in partitions {
             self.acknowledge(queues, partition, None);

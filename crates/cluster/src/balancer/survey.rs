@@ -86,7 +86,7 @@ impl Survey {
             {
                 is_waiting = true;
                 stalls.push(format!(
-                    "balancing waits for node {}, which is starting, has a failing disk, or runs an earlier release",
+                    "balancing waits for node {}, which is starting or has a failing disk",
                     node.id
                 ));
             }

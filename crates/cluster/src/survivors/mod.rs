@@ -98,7 +98,7 @@ pub fn plan<D: Disk>(
     let elections = elections(&image, nodes)?;
     let choices: Vec<_> = elections.iter().map(|&(choice, _)| choice).collect();
     let elected = Controller::new(&image, source, &StaticConfigs::default())
-        .elect_unclean_with(&choices, &|known| term_of_election(known, now));
+        .elect_unclean(&choices, &|known| term_of_election(known, now));
     let (image, _) = image.apply(&elected.records)?;
     Ok(RecoveryPlan {
         source,

@@ -442,7 +442,7 @@ fn check_changes(text: &str) {
         // The limit covers the whole input, because a change is validated together with its
         // resource's existing configs.
         let bytes = VALUE_EXPANSION * text.len();
-        let outcome = with_memory_limit(bytes, || controller.alter_configs(&command));
+        let outcome = with_memory_limit(bytes, || controller.alter_configs(&command, &[].into()));
         let is_accepted = outcome.reply.iter().all(|reply| reply.result.is_ok());
         assert!(is_accepted || outcome.records.is_empty());
         let (next, _) = image
@@ -482,7 +482,7 @@ fn assert_reapplies(update: &ResourceUpdate, image: &MetadataImage, start: &Stat
         }],
         validate_only: false,
     };
-    let outcome = Controller::new(image, BROKER, start).alter_configs(&command);
+    let outcome = Controller::new(image, BROKER, start).alter_configs(&command, &[].into());
     assert!(outcome.records.is_empty(), "nothing changes");
     let result = &outcome.reply[0].result;
     assert!(result.is_ok(), "{resource} is refused: {result:?}");

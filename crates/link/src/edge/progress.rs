@@ -153,10 +153,6 @@ impl Progress {
         }
     }
 
-    pub fn doubt(&mut self) {
-        self.on_request_failed();
-    }
-
     /// Handles the core's report of its committed log end.
     pub fn on_core_end(&mut self, end: Offset, comparison: Comparison) {
         let has_diverged = match comparison {

@@ -107,15 +107,6 @@ impl Acls {
         found
     }
 
-    pub fn decide(
-        &self,
-        requester: &Requester<'_>,
-        operation: Operation,
-        (resource, name): (ResourceType, &str),
-    ) -> Option<Permission> {
-        self.authorize(requester, operation, (resource, name))
-    }
-
     /// Whether the operation is allowed on at least one possible resource of this type.
     #[must_use]
     pub fn allows_any_resource(

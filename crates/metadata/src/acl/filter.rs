@@ -54,10 +54,6 @@ impl AclFilter {
         })
     }
 
-    pub fn numbered(resource: i8, pattern: i8, operation: i8, permission: i8) -> Option<Self> {
-        Self::from_codes(resource, pattern, operation, permission)
-    }
-
     /// Whether the filter selects `acl`.
     #[must_use]
     pub fn matches(&self, acl: &Acl) -> bool {
@@ -73,10 +69,6 @@ impl AclFilter {
             && text_matches(&self.host, &acl.host)
             && field_matches(self.operation.as_ref(), &acl.operation)
             && field_matches(self.permission.as_ref(), &acl.permission)
-    }
-
-    pub fn takes(&self, acl: &Acl) -> bool {
-        self.matches(acl)
     }
 
     fn matches_name(&self, acl: &Acl) -> bool {

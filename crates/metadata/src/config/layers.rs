@@ -85,10 +85,6 @@ impl<'a> ConfigLayers<'a> {
         self.static_configs
     }
 
-    pub fn start(&self) -> &'a StaticConfigs {
-        self.static_configs()
-    }
-
     /// The image.
     #[must_use]
     pub fn image(&self) -> &'a MetadataImage {

@@ -171,25 +171,21 @@ pub fn tiered_topic(image: &MetadataImage) -> Option<&str> {
     tiered_topic_names(image).next().map(|name| &**name)
 }
 
-/// Checks the bucket location of a joining node against the cluster's, or else the controller's. An
-/// earlier release reports none.
+/// Checks the bucket location of a joining node against the cluster's, or else the controller's.
 ///
 /// # Errors
-/// The node would be unable to read the metadata log or the records of a tiered topic.
+/// The node would be unable to read the records of a tiered topic.
 pub fn check_joining_bucket(
     image: &MetadataImage,
     controller_location: &str,
-    joining: Option<&str>,
+    joining: &str,
 ) -> Result<(), String> {
     let (topic, location) = (
         tiered_topic(image),
         image.bucket().unwrap_or(controller_location),
     );
-    match (joining, topic) {
-        (None, _) if topic.is_some() || image.bucket().is_some() => Err(
-            "the cluster uses tiered storage, which this node's release supports on a single node only; upgrade it".to_owned(),
-        ),
-        (Some(joining), Some(topic)) if joining != location => Err(format!(
+    match topic {
+        Some(topic) if joining != location => Err(format!(
             "topic {topic} uses tiered storage at \"{location}\", but this node is configured with \"{joining}\"; give it the same endpoint, bucket and prefix"
         )),
         _ => Ok(()),

@@ -70,15 +70,9 @@ pub struct AlteredResource {
 const MIN_ISR: &str = "min.insync.replicas";
 
 impl Controller<'_> {
-    /// Changes settings.
+    /// Changes settings. `others` has the static settings of the other brokers that the command names.
     #[must_use]
-    pub fn alter_configs(&self, command: &AlterConfigs) -> Outcome<Vec<AlteredResource>> {
-        self.alter_configs_with(command, &BTreeMap::new())
-    }
-
-    /// As [`Self::alter_configs`], given the static settings of the other brokers that it names.
-    #[must_use]
-    pub fn alter_configs_with(
+    pub fn alter_configs(
         &self,
         command: &AlterConfigs,
         others: &BTreeMap<BrokerId, StaticConfigs>,

@@ -18,7 +18,6 @@ mod delete_topics;
 mod edges;
 mod features;
 mod internal_topics;
-mod leaders;
 mod link_source;
 mod links;
 mod members;

@@ -41,7 +41,8 @@ pub struct ReassignmentCompleted {
 }
 
 impl Controller<'_> {
-    /// Starts or cancels reassignments, and returns a result for each.
+    /// Starts or cancels reassignments, and returns a result for each. It pins the partitions that
+    /// it places, so that the balancer does not reverse that.
     #[must_use]
     pub fn reassign_partitions(
         &self,
@@ -62,26 +63,16 @@ impl Controller<'_> {
             records.extend(record);
             Ok(())
         });
-        let reply = reply.collect();
-        Outcome { records, reply }
-    }
-
-    /// As [`Self::reassign_partitions`], and keeps the balancer from reversing the reassignments.
-    #[must_use]
-    pub fn reassign_and_pin(
-        &self,
-        command: &ReassignPartitions,
-    ) -> Outcome<Vec<Result<(), Refusal>>> {
-        let mut outcome = self.reassign_partitions(command);
-        let results = command.moves.iter().zip(&outcome.reply);
+        let reply: Vec<_> = reply.collect();
+        let results = command.moves.iter().zip(&reply);
         let placed = results
             .filter(|(request, result)| request.brokers.is_some() && result.is_ok())
             .filter_map(|(request, _)| {
                 self.image
                     .topic_partition(&request.topic, PartitionIndex(request.partition))
             });
-        outcome.records.extend(self.image.pin(placed));
-        outcome
+        records.extend(self.image.pin(placed));
+        Outcome { records, reply }
     }
 
     /// Records leaders' completion reports. Duplicate and stale reports are ignored.

@@ -35,10 +35,6 @@ impl Refusal {
         }
     }
 
-    pub fn bare(code: ErrorCode) -> Self {
-        Self::from_code(code)
-    }
-
     pub(super) fn invalid_assignment(message: impl Into<String>) -> Self {
         Self::new(ErrorCode::InvalidReplicaAssignment, message)
     }

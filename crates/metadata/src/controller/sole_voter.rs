@@ -6,10 +6,7 @@ use thalweg_model::{Term, TopicPartition};
 
 use super::{Controller, Outcome};
 use crate::image::{MetadataImage, SoleVoter};
-use crate::record::{FeatureLevelSet, MetadataRecord, SoleVoterChosen};
-
-/// Set once every node can read [`MetadataRecord::SoleVoterChosen`].
-const FEATURE: &str = "thalweg.sole.voter";
+use crate::record::{MetadataRecord, SoleVoterChosen};
 
 /// A request to become a partition's sole voter, from a replica that is in every quorum. It can
 /// also report that there is no sole voter any more.
@@ -50,35 +47,12 @@ impl SoleVoterRequest {
             self.wanted.term > previous.term
                 && (self.wanted.replica == previous.replica || self.durable_term > previous.term)
         };
-        image.allows_sole_voters()
-            && replicas.any(|replica| replica.id == self.wanted.replica && !image.is_lost(replica))
+        replicas.any(|replica| replica.id == self.wanted.replica && !image.is_lost(replica))
             && partition.sole_voter.is_none_or(follows)
     }
 }
 
-impl MetadataImage {
-    /// Whether partitions with two voters can continue with one.
-    #[must_use]
-    pub fn allows_sole_voters(&self) -> bool {
-        self.feature_level(FEATURE) > 0
-    }
-}
-
 impl Controller<'_> {
-    /// Enables sole voters. The caller knows that every node supports them.
-    #[must_use]
-    pub fn allow_sole_voters(&self) -> Outcome<()> {
-        let feature = MetadataRecord::FeatureLevelSet(FeatureLevelSet {
-            name: FEATURE.into(),
-            level: 1,
-        });
-        let records = (!self.image.allows_sole_voters()).then_some(feature);
-        Outcome {
-            records: records.into_iter().collect(),
-            reply: (),
-        }
-    }
-
     /// Grants the admissible requests, at most one for each partition. Replicas learn the result
     /// from the metadata log.
     #[must_use]

@@ -35,15 +35,9 @@ pub struct UncleanChoice {
 
 impl Controller<'_> {
     /// Discards all other replicas of each partition, and gives their brokers new ones. Returns how
-    /// many choices were valid.
+    /// many choices were valid. `term_after` derives each new term from the highest known one.
     #[must_use]
-    pub fn elect_unclean(&self, choices: &[UncleanChoice]) -> Outcome<usize> {
-        self.elect_unclean_with(choices, &|known| Term(known.0.saturating_add(TERM_GAP)))
-    }
-
-    /// As [`Self::elect_unclean`], where `term_after` derives each new term from the highest known one.
-    #[must_use]
-    pub fn elect_unclean_with(
+    pub fn elect_unclean(
         &self,
         choices: &[UncleanChoice],
         term_after: &dyn Fn(Term) -> Term,

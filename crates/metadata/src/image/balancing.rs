@@ -1,14 +1,9 @@
 //! The operators' requests to the balancer, and the marks on its own reassignments.
-//!
-//! Each fact is a feature level. Earlier releases keep and ignore those, so balancing needs no new
-//! data format (ADR 0058).
 
-use thalweg_model::{BrokerId, PartitionIndex, TopicPartition};
+use thalweg_model::{BrokerId, TopicPartition};
 
 use super::MetadataImage;
-use crate::record::{FeatureLevelSet, MetadataRecord, Text};
-
-const PREFIX: &str = "thalweg.balancer.";
+use crate::record::{IntentSet, MetadataRecord};
 
 /// A stored fact about balancing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +46,15 @@ pub enum Intent {
     },
 }
 
+/// What an intent is about. The image has at most one intent for each subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Subject {
+    /// The code of the intent's kind in records.
+    pub(crate) kind: i8,
+    node: Option<BrokerId>,
+    partition: Option<TopicPartition>,
+}
+
 fn stamp_of(number: u32) -> i16 {
     i16::try_from(number % 30_000).unwrap_or_default() + 1
 }
@@ -71,88 +75,38 @@ impl Intent {
     /// The record that stores it.
     #[must_use]
     pub fn record(self) -> MetadataRecord {
-        MetadataRecord::FeatureLevelSet(self.feature())
-    }
-
-    /// The record that removes it.
-    pub(crate) fn removal(self) -> MetadataRecord {
-        MetadataRecord::FeatureLevelSet(FeatureLevelSet {
-            level: 0,
-            ..self.feature()
+        MetadataRecord::IntentSet(IntentSet {
+            intent: self,
+            is_stored: true,
         })
     }
 
-    fn feature(self) -> FeatureLevelSet {
-        let (name, level) = match self {
-            Self::RepairByDefault => ("repair".to_owned(), 1),
-            Self::Rebalance { replicas_min } => ("rebalance".to_owned(), replicas_min),
-            Self::Drain { node, may_shrink } => {
-                (format!("drain.{node}"), 1 + i16::from(may_shrink))
-            }
-            Self::Maintenance {
-                node,
-                until_restart,
-            } => (format!("maintenance.{node}"), 1 + i16::from(until_restart)),
-            Self::Move { partition, stamp } => (
-                format!("move.{}.{}", partition.topic, partition.partition),
-                stamp,
-            ),
-            Self::AddReplicas { partition, stamp } => (
-                format!("replicas.{}.{}", partition.topic, partition.partition),
-                stamp,
-            ),
+    /// The record that removes it, or any other intent with its subject.
+    pub(crate) fn removal(self) -> MetadataRecord {
+        MetadataRecord::IntentSet(IntentSet {
+            intent: self,
+            is_stored: false,
+        })
+    }
+
+    pub(crate) fn subject(self) -> Subject {
+        let (kind, node, partition) = match self {
+            Self::Drain { node, .. } => (0, Some(node), None),
+            Self::Maintenance { node, .. } => (1, Some(node), None),
+            Self::Move { partition, .. } => (2, None, Some(partition)),
+            Self::Rebalance { .. } => (3, None, None),
+            Self::RepairByDefault => (4, None, None),
+            Self::AddReplicas { partition, .. } => (5, None, Some(partition)),
         };
-        FeatureLevelSet {
-            name: format!("{PREFIX}{name}").into(),
-            level,
+        Subject {
+            kind,
+            node,
+            partition,
         }
     }
-
-    fn parse(name: &str, level: i16) -> Option<Self> {
-        let mut parts = name.split('.');
-        Some(match parts.next()? {
-            "repair" => Self::RepairByDefault,
-            "rebalance" => Self::Rebalance {
-                replicas_min: level,
-            },
-            "drain" => Self::Drain {
-                node: BrokerId(parts.next()?.parse().ok()?),
-                may_shrink: level == 2,
-            },
-            "maintenance" => Self::Maintenance {
-                node: BrokerId(parts.next()?.parse().ok()?),
-                until_restart: level == 2,
-            },
-            "move" => Self::Move {
-                partition: parse_partition(parts)?,
-                stamp: level,
-            },
-            "replicas" => Self::AddReplicas {
-                partition: parse_partition(parts)?,
-                stamp: level,
-            },
-            _ => return None,
-        })
-    }
-}
-
-fn parse_partition<'a>(mut parts: impl Iterator<Item = &'a str>) -> Option<TopicPartition> {
-    Some(TopicPartition {
-        topic: parts.next()?.parse().ok()?,
-        partition: PartitionIndex(parts.next()?.parse().ok()?),
-    })
 }
 
 impl MetadataImage {
-    /// The stored intents whose names start with `kind`.
-    fn stored_intents(&self, kind: &'static str) -> impl Iterator<Item = Intent> {
-        self.features
-            .range(Text::from(format!("{PREFIX}{kind}"))..)
-            .map_while(|(name, &level)| Some((name.strip_prefix(PREFIX)?, level)))
-            .take_while(move |(name, _)| name.starts_with(kind))
-            .filter_map(|(name, level)| Intent::parse(name, level))
-    }
-
     fn is_in_force(&self, intent: Intent) -> bool {
         match intent {
             Intent::RepairByDefault | Intent::Rebalance { .. } => true,
@@ -170,21 +124,24 @@ impl MetadataImage {
 
     /// The intents that are in force.
     pub fn intents(&self) -> impl Iterator<Item = Intent> {
-        self.stored_intents("")
+        self.intents
+            .values()
+            .copied()
             .filter(|&intent| self.is_in_force(intent))
     }
 
     /// The intents whose reassignment, cordon or node is gone.
     pub fn obsolete_intents(&self) -> impl Iterator<Item = Intent> {
-        self.stored_intents("")
+        self.intents
+            .values()
+            .copied()
             .filter(|&intent| !self.is_in_force(intent))
     }
 
     /// Whether exactly this intent is stored.
     #[must_use]
     pub fn has_intent(&self, intent: Intent) -> bool {
-        let FeatureLevelSet { name, level } = intent.feature();
-        self.feature_level(&name) == level
+        self.intents.get(&intent.subject()) == Some(&intent)
     }
 
     pub(crate) fn repairs_by_default(&self) -> bool {
@@ -194,7 +151,7 @@ impl MetadataImage {
     /// The node that is in maintenance. There is at most one.
     #[must_use]
     pub fn node_in_maintenance(&self) -> Option<BrokerId> {
-        self.stored_intents("maintenance.").find_map(|intent| {
+        self.intents.values().find_map(|&intent| {
             let Intent::Maintenance { node, .. } = intent else {
                 return None;
             };

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_model::defect::{self, Defect};
-use thalweg_model::{BrokerId, PartitionIndex, ProducerId, Uuid};
+use thalweg_model::{BrokerId, PartitionIndex, ProducerId, TopicPartition, Uuid};
 
 use super::reassignment::reassigning_partitions;
 use super::smartmodules::{TouchedModules, finish_modules};
 use super::topology::{
     BrokerImage, ConfigMap, PartitionImage, SoleVoter, TopicImage, UncleanLeader,
 };
-use super::{MetadataImage, Quorum};
+use super::{MetadataImage, Quorum, old_data};
 use crate::config::ConfigResource;
 use crate::record::{
     ConfigRemoved, ConfigSet, FeatureLevelSet, MetadataRecord, PartitionLed, PartitionPlaced, Role,
@@ -87,6 +87,9 @@ pub struct MetadataDelta {
     producer_id_next: ProducerId,
     quorum: Option<Quorum>,
     modules: TouchedModules,
+    /// Whether pins or entries of tables may be without a topic. An old snapshot has pins before
+    /// their topics, and entries of deleted ones.
+    may_have_orphans: bool,
 }
 
 impl MetadataDelta {
@@ -104,6 +107,7 @@ impl MetadataDelta {
             producer_id_next: base.producer_id_next,
             quorum: None,
             modules: TouchedModules::new(),
+            may_have_orphans: false,
         }
     }
 
@@ -112,6 +116,9 @@ impl MetadataDelta {
     /// # Errors
     /// The record contradicts the current state.
     pub fn replay(&mut self, record: &MetadataRecord) -> Result<(), ReplayError> {
+        if let Some(records) = old_data::read(record) {
+            return records.iter().try_for_each(|it| self.replay(it));
+        }
         match record {
             MetadataRecord::ClusterIdSet(record) => {
                 self.cluster_id = Some(Arc::clone(&record.id));
@@ -281,6 +288,46 @@ impl MetadataDelta {
                 self.topic_mut(record.topic)?.modules = record.modules.as_slice().into();
                 Ok(())
             }
+            MetadataRecord::FormatRaised(record) => {
+                self.base.format = record.format;
+                Ok(())
+            }
+            MetadataRecord::PinsSet(record) => {
+                let (pinned, topic) = (Arc::make_mut(&mut self.base.pinned), record.topic);
+                for &partition in &record.partitions {
+                    match record.is_pinned {
+                        true => pinned.insert(TopicPartition { topic, partition }),
+                        false => pinned.remove(&TopicPartition { topic, partition }),
+                    };
+                }
+                self.may_have_orphans = true;
+                Ok(())
+            }
+            MetadataRecord::IntentSet(record) => {
+                let intents = Arc::make_mut(&mut self.base.intents);
+                match record.is_stored {
+                    true => intents.insert(record.intent.subject(), record.intent),
+                    false => intents.remove(&record.intent.subject()),
+                };
+                Ok(())
+            }
+            MetadataRecord::NodeGivenUp(record) => {
+                let given_up = Arc::make_mut(&mut self.base.given_up);
+                match record.is_given_up {
+                    true => given_up.insert(record.node),
+                    false => given_up.remove(&record.node),
+                };
+                Ok(())
+            }
+            MetadataRecord::TableEntrySet(record) => {
+                let tables = Arc::make_mut(&mut self.base.tables);
+                match &*record.value {
+                    "" => tables.remove(&(record.topic, record.entry)),
+                    _ => tables.insert((record.topic, record.entry), Arc::clone(&record.value)),
+                };
+                self.may_have_orphans = true;
+                Ok(())
+            }
         }
     }
 
@@ -293,8 +340,7 @@ impl MetadataDelta {
         image.cluster_id = self.cluster_id;
         image.producer_id_next = self.producer_id_next;
 
-        let has_new_features = !self.features.is_empty();
-        if has_new_features {
+        if !self.features.is_empty() {
             let features = Arc::make_mut(&mut image.features);
             features.extend(self.features);
             features.retain(|_, level| *level != 0);
@@ -321,8 +367,14 @@ impl MetadataDelta {
             image.brokers = Arc::new(brokers);
         }
         finish_topics(&mut image, &mut changes, self.topics);
-        if has_new_features || !changes.topics_removed.is_empty() {
-            image.drop_orphaned_pins();
+        if self.may_have_orphans {
+            let exists = |topic: &Uuid| image.topics_by_id.contains_key(topic);
+            if !image.pinned.iter().all(|id| exists(&id.topic)) {
+                Arc::make_mut(&mut image.pinned).retain(|id| exists(&id.topic));
+            }
+            if !image.tables.keys().all(|(topic, _)| exists(topic)) {
+                Arc::make_mut(&mut image.tables).retain(|(topic, _), _| exists(topic));
+            }
         }
         finish_modules(&mut image, self.modules);
         if let Some(views) = views {
@@ -465,6 +517,7 @@ impl MetadataDelta {
     fn remove_topic(&mut self, id: Uuid) -> Result<(), ReplayError> {
         let name = Arc::clone(&self.topic_mut(id)?.name);
         self.topics.insert(id, None);
+        self.may_have_orphans = true;
         if self.base.edges.contains_key(&id) {
             Arc::make_mut(&mut self.base.edges).remove(&id);
         }

@@ -4,6 +4,7 @@ mod balancing;
 mod delta;
 mod edges;
 mod links;
+mod old_data;
 mod pinned;
 mod quorum;
 mod reassignment;
@@ -28,12 +29,15 @@ pub use topology::{BrokerImage, ConfigMap, PartitionImage, SoleVoter, TopicImage
 use crate::acl::Acls;
 use crate::config::ConfigResource;
 use crate::quota::{QuotaEntity, Rate};
-use crate::record::{DelegationTokenSet, MetadataRecord, ScramSet, SmartModuleStored, Text};
+use crate::record::{
+    DelegationTokenSet, MetadataRecord, ScramSet, SmartModuleStored, TableEntry, Text,
+};
 
 /// The cluster at one moment. A clone copies a few reference counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetadataImage {
     cluster_id: Option<Text>,
+    format: i16,
     features: Arc<BTreeMap<Text, i16>>,
     /// All registered nodes.
     nodes: Arc<BTreeMap<BrokerId, Arc<BrokerImage>>>,
@@ -61,6 +65,11 @@ pub struct MetadataImage {
     tiered_topics: Arc<BTreeMap<Uuid, Text>>,
     links: Arc<links::Links>,
     edges: Arc<BTreeMap<Uuid, Arc<crate::record::EdgeBound>>>,
+    pinned: Arc<BTreeSet<TopicPartition>>,
+    intents: Arc<BTreeMap<balancing::Subject, Intent>>,
+    given_up: Arc<BTreeSet<BrokerId>>,
+    /// The entries that describe tables, by the ids of their topics.
+    tables: Arc<BTreeMap<(Uuid, TableEntry), Text>>,
 }
 
 impl MetadataImage {
@@ -104,9 +113,28 @@ impl MetadataImage {
         self.features.get(name).copied().unwrap_or(0)
     }
 
-    /// Features that are on.
-    pub fn features(&self) -> impl Iterator<Item = (&str, i16)> {
-        self.features.iter().map(|(name, &level)| (&**name, level))
+    /// The data format that every member is known to read; 0 before format 6.
+    #[must_use]
+    pub fn format(&self) -> i16 {
+        self.format
+    }
+
+    /// Whether the last recovery of the metadata quorum counted this node as lost.
+    #[must_use]
+    pub fn was_given_up(&self, node: BrokerId) -> bool {
+        self.given_up.contains(&node)
+    }
+
+    /// The name of the topic of each entry that describes a table.
+    pub fn described_topics(&self) -> impl Iterator<Item = &str> {
+        let ids = self.tables.keys();
+        ids.filter_map(|(id, _)| Some(&*self.topic_by_id(*id)?.name))
+    }
+
+    /// An entry that describes the table in the topic of this name.
+    #[must_use]
+    pub fn table_entry(&self, topic: &str, entry: TableEntry) -> Option<&Text> {
+        self.tables.get(&(self.topic(topic)?.id, entry))
     }
 
     /// A registered node, which may be controller-only.
@@ -167,10 +195,6 @@ impl MetadataImage {
     #[must_use]
     pub fn reassigning(&self) -> &BTreeSet<TopicPartition> {
         &self.reassigning
-    }
-
-    pub fn moving(&self) -> &BTreeSet<TopicPartition> {
-        self.reassigning()
     }
 
     /// A partition.

@@ -81,10 +81,6 @@ impl Quorum {
         self.members().map(|(node, member)| (member.replica, node))
     }
 
-    pub fn homes(&self) -> impl Iterator<Item = (ReplicaId, BrokerId)> {
-        self.replica_nodes()
-    }
-
     /// The first broker to register is the founder, and its incarnation id is the founding id. The
     /// log of a cluster that only ever had one node has no other record of either.
     pub(super) fn register(&mut self, record: &BrokerRegistered) {

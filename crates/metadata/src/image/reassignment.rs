@@ -36,10 +36,6 @@ impl PartitionImage {
         state.map_or(&self.replicas, |state| &state.founders)
     }
 
-    pub fn founders(&self) -> &[Replica] {
-        self.initial_voters()
-    }
-
     /// The target replicas, preferred leader first.
     #[must_use]
     pub fn target_replicas(&self) -> &[Replica] {
@@ -48,19 +44,11 @@ impl PartitionImage {
         self.replicas.get(..wanted).unwrap_or(&self.replicas)
     }
 
-    pub fn wanted(&self) -> &[Replica] {
-        self.target_replicas()
-    }
-
     /// The replicas as they were before any reassignment in progress.
     #[must_use]
     pub fn settled_replicas(&self) -> &[Replica] {
         let state = self.moves.as_ref();
         state.map_or(&self.replicas, |state| &state.settled)
-    }
-
-    pub fn settled(&self) -> &[Replica] {
-        self.settled_replicas()
     }
 
     /// How many replicas are in sync when nothing is wrong. Those that a reassignment adds do not
@@ -93,10 +81,6 @@ impl PartitionImage {
     pub fn active_reassignment(&self) -> Option<u32> {
         let state = self.moves.as_ref().filter(|state| state.is_under_way)?;
         Some(state.number)
-    }
-
-    pub fn moving(&self) -> Option<u32> {
-        self.active_reassignment()
     }
 
     /// The brokers being added and removed by the reassignment in progress. `None` if the set of

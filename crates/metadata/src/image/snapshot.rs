@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use super::MetadataImage;
+use super::pinned::pin_records;
 use crate::record::{
-    ClusterIdSet, ConfigSet, FeatureLevelSet, MetadataRecord, NodeJoined, NodeLeft, PartitionLed,
-    PartitionPlaced, ProducerIdsAllocated, SoleVoterChosen, TopicCreated, VotersChosen,
+    ClusterIdSet, ConfigSet, FeatureLevelSet, FormatRaised, MetadataRecord, NodeGivenUp,
+    NodeJoined, NodeLeft, PartitionLed, PartitionPlaced, ProducerIdsAllocated, SoleVoterChosen,
+    TableEntrySet, TopicCreated, VotersChosen,
 };
 use thalweg_model::{BrokerId, ProducerId, TopicPartition};
 
 impl MetadataImage {
-    /// Records that, applied to an empty image, make this one.
+    /// Records that, applied to an empty image, make this one. Every member can read them.
     #[must_use]
     pub fn to_records(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
@@ -33,6 +35,19 @@ impl MetadataImage {
         self.push_tiered(&mut records);
         self.push_links(&mut records);
         self.push_edges(&mut records);
+        records.extend(pin_records(&self.pinned, true));
+        records.extend(self.intents.values().map(|intent| intent.record()));
+        records.extend(self.given_up.iter().map(|&node| {
+            let is_given_up = true;
+            MetadataRecord::NodeGivenUp(NodeGivenUp { node, is_given_up })
+        }));
+        records.extend(self.tables.iter().map(|(&(topic, entry), value)| {
+            MetadataRecord::TableEntrySet(TableEntrySet {
+                topic,
+                entry,
+                value: Arc::clone(value),
+            })
+        }));
 
         for (resource, configs) in self.configs.iter() {
             records.extend(configs.iter().map(|(key, value)| {
@@ -52,6 +67,11 @@ impl MetadataImage {
             records.push(MetadataRecord::ProducerIdsAllocated(allocated));
         }
 
+        if self.format == 0 {
+            return self.to_old_form(records);
+        }
+        let format = self.format;
+        records.push(MetadataRecord::FormatRaised(FormatRaised { format }));
         records
     }
 

@@ -26,7 +26,7 @@ pub struct AclRemoved {
 
 fn read_code<T>(d: &mut Decoder<'_>, decode: impl Fn(i8) -> Option<T>) -> Read<T> {
     let code = d.i8()?;
-    decode(code).ok_or(RecordError::Rule(code))
+    decode(code).ok_or(RecordError::Code("an ACL", code))
 }
 
 impl Body for AclSet {

@@ -85,6 +85,22 @@ pub struct NodeLeft {
     pub node: BrokerId,
 }
 
+/// See [`super::MetadataRecord::NodeGivenUp`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeGivenUp {
+    /// The node.
+    pub node: BrokerId,
+    /// Whether it counts as given up from now on.
+    pub is_given_up: bool,
+}
+
+/// See [`super::MetadataRecord::FormatRaised`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FormatRaised {
+    /// The data format.
+    pub format: i16,
+}
+
 /// See [`super::MetadataRecord::VotersChosen`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VotersChosen {

@@ -6,17 +6,19 @@ use thalweg_wire::Str;
 use thalweg_wire::codec::{DecodeError, Decoder, Element, EncodeError, Encoder};
 
 use super::acls::{AclRemoved, AclSet};
+use super::balancing::{IntentSet, PinsSet};
 use super::bodies::{
     BrokerRegistered, BrokerUnregistered, ClusterFounded, ClusterIdSet, ConfigRemoved, ConfigSet,
-    Endpoint, FeatureLevelSet, NodeJoined, NodeLeft, PartitionLed, PartitionPlaced,
-    ProducerIdsAllocated, Replica, ReplicasSettled, ReplicasWanted, SoleVoterChosen, TopicCreated,
-    TopicRemoved, VotersChosen,
+    Endpoint, FeatureLevelSet, FormatRaised, NodeGivenUp, NodeJoined, NodeLeft, PartitionLed,
+    PartitionPlaced, ProducerIdsAllocated, Replica, ReplicasSettled, ReplicasWanted,
+    SoleVoterChosen, TopicCreated, TopicRemoved, VotersChosen,
 };
 use super::edges::EdgeBound;
 use super::links::{LinkRemoved, LinkSet, MirrorSet};
 use super::quotas::QuotaSet;
 use super::roles::RoleSet;
 use super::smartmodules::{SmartModuleRemoved, SmartModuleStored, TopicModulesSet, TopicViews};
+use super::tables::TableEntrySet;
 use super::tiered::{BucketChosen, TieredTopicAdded, TieredTopicRemoved};
 use super::tokens::{DelegationTokenRemoved, DelegationTokenSet};
 use super::unclean::UncleanLeaderElected;
@@ -55,17 +57,12 @@ pub enum RecordError {
     /// A config record has an invalid resource.
     #[error("metadata record is damaged: {0}")]
     Resource(#[from] ResourceError),
-    /// An ACL has an unknown code. Skipping the ACL would be unsafe.
-    #[error("an ACL in the metadata log has the code {0}, which this release does not know")]
-    Rule(i8),
+    /// The named thing has a code of a later release. Skipping it would be unsafe.
+    #[error("{0} in the metadata log has the code {1}, which this release does not know")]
+    Code(&'static str, i8),
     /// A node has a role of a later release.
     #[error("a node in the metadata log has the role {0}, which this release does not know")]
     Role(i32),
-    /// A mirror topic has a state of a later release.
-    #[error(
-        "a mirror topic in the metadata log has the state {0}, which this release does not know"
-    )]
-    MirrorState(i8),
     /// More bytes than any record may have.
     #[error("metadata record of {0} bytes, at most {RECORD_BYTES_MAX} are allowed")]
     TooLarge(usize),
@@ -166,6 +163,11 @@ kinds! {
     51 LinkRemoved,
     52 MirrorSet,
     55 EdgeBound,
+    60 FormatRaised,
+    61 PinsSet,
+    62 IntentSet,
+    63 NodeGivenUp,
+    64 TableEntrySet,
 }
 
 fn check_version(kind: u32, version: u32) -> Result<(), RecordError> {
@@ -321,6 +323,30 @@ impl Body for NodeLeft {
 
     fn write(&self, e: &mut Encoder) {
         e.i32(self.node.0);
+    }
+}
+
+impl Body for NodeGivenUp {
+    fn read(d: &mut Decoder<'_>) -> Read<Self> {
+        Ok(Self {
+            node: BrokerId(d.i32()?),
+            is_given_up: d.bool()?,
+        })
+    }
+
+    fn write(&self, e: &mut Encoder) {
+        e.i32(self.node.0);
+        e.bool(self.is_given_up);
+    }
+}
+
+impl Body for FormatRaised {
+    fn read(d: &mut Decoder<'_>) -> Read<Self> {
+        Ok(Self { format: d.i16()? })
+    }
+
+    fn write(&self, e: &mut Encoder) {
+        e.i16(self.format);
     }
 }
 

@@ -136,7 +136,7 @@ impl Body for MirrorSet {
             let known = MirrorState::ALL
                 .into_iter()
                 .find(|state| *state as i8 == code);
-            known.ok_or(RecordError::MirrorState(code))
+            known.ok_or(RecordError::Code("a mirror topic", code))
         };
         Ok(Self {
             topic: d.uuid()?,

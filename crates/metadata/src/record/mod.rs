@@ -6,6 +6,7 @@
 //! misreading it.
 
 mod acls;
+mod balancing;
 mod batch;
 mod bodies;
 mod codec;
@@ -14,6 +15,7 @@ mod links;
 mod quotas;
 mod roles;
 mod smartmodules;
+mod tables;
 mod tiered;
 mod tokens;
 mod unclean;
@@ -22,12 +24,13 @@ mod users;
 use std::sync::Arc;
 
 pub use acls::{AclRemoved, AclSet};
+pub use balancing::{IntentSet, PinsSet};
 pub use batch::BatchError;
 pub use bodies::{
     BrokerRegistered, BrokerUnregistered, ClusterFounded, ClusterIdSet, ConfigRemoved, ConfigSet,
-    Endpoint, FeatureLevelSet, NodeJoined, NodeLeft, PartitionLed, PartitionPlaced,
-    ProducerIdsAllocated, Replica, ReplicasSettled, ReplicasWanted, SoleVoterChosen, TopicCreated,
-    TopicRemoved, VotersChosen,
+    Endpoint, FeatureLevelSet, FormatRaised, NodeGivenUp, NodeJoined, NodeLeft, PartitionLed,
+    PartitionPlaced, ProducerIdsAllocated, Replica, ReplicasSettled, ReplicasWanted,
+    SoleVoterChosen, TopicCreated, TopicRemoved, VotersChosen,
 };
 pub use codec::RecordError;
 pub use edges::{EdgeBound, EdgeStart};
@@ -37,6 +40,7 @@ pub use roles::{Role, RoleSet};
 pub use smartmodules::{
     ModuleHash, ModuleUse, SmartModuleRemoved, SmartModuleStored, TopicModulesSet, TopicViews,
 };
+pub use tables::{TableEntry, TableEntrySet};
 pub use tiered::{BucketChosen, TieredTopicAdded, TieredTopicRemoved};
 pub use tokens::{DelegationTokenRemoved, DelegationTokenSet};
 pub use unclean::UncleanLeaderElected;
@@ -67,8 +71,7 @@ pub enum MetadataRecord {
     ConfigRemoved(ConfigRemoved),
     /// A broker was allocated a block of producer ids.
     ProducerIdsAllocated(ProducerIdsAllocated),
-    /// Identifies the cluster's first node. It is written only when a second node joins, so that a
-    /// single-node release can still open a single node's directory.
+    /// Identifies the cluster's first node. It is written when a second node joins.
     ClusterFounded(ClusterFounded),
     /// A node has a replica of this log.
     NodeJoined(NodeJoined),
@@ -76,13 +79,11 @@ pub enum MetadataRecord {
     NodeLeft(NodeLeft),
     /// These nodes are the target voters of this log. The other members are observers.
     VotersChosen(VotersChosen),
-    /// A reassignment starts. Only reassignments write this, so that an older release can still
-    /// open a single node's directory.
+    /// A reassignment starts.
     ReplicasWanted(ReplicasWanted),
     /// A reassignment is complete: the partition has exactly its target replicas.
     ReplicasSettled(ReplicasSettled),
-    /// One of a partition's two voters may become the only one; written only when every node can
-    /// read it.
+    /// One of a partition's two voters may become the only one.
     SoleVoterChosen(SoleVoterChosen),
     /// A node has this role; without a record it has both.
     RoleSet(RoleSet),
@@ -125,7 +126,21 @@ pub enum MetadataRecord {
     MirrorSet(MirrorSet),
     /// A topic takes records only from this edge node, until it is deleted.
     EdgeBound(EdgeBound),
+    /// Every member reads this data format, and a node that does not cannot join.
+    FormatRaised(FormatRaised),
+    /// An operator has placed these partitions, or they are the balancer's again.
+    PinsSet(PinsSet),
+    /// An intent of the balancer is stored or removed.
+    IntentSet(IntentSet),
+    /// A recovery has given up a node, or counts on it again.
+    NodeGivenUp(NodeGivenUp),
+    /// An entry describes the table in a topic, until the topic is deleted.
+    TableEntrySet(TableEntrySet),
 }
+
+/// The newest data format that this release reads. It has the records from
+/// [`MetadataRecord::FormatRaised`] on.
+pub const FORMAT: i16 = 6;
 
 /// Text that is shared, not copied, between images.
 pub type Text = Arc<str>;

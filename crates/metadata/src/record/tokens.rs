@@ -46,10 +46,6 @@ impl DelegationTokenSet {
     pub fn is_expired(&self, now_ms: i64) -> bool {
         self.ends_ms.min(self.last_ms) < now_ms
     }
-
-    pub fn is_over(&self, now_ms: i64) -> bool {
-        self.is_expired(now_ms)
-    }
 }
 
 impl Body for DelegationTokenSet {

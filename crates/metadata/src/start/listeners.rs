@@ -33,10 +33,6 @@ impl Protocol {
     pub fn wire_code(self) -> i16 {
         i16::from(self.has_tls) + 2 * i16::from(self.has_login)
     }
-
-    pub fn number(self) -> i16 {
-        self.wire_code()
-    }
 }
 
 /// `NAME://host:port`.
@@ -55,10 +51,6 @@ impl Endpoint {
     #[must_use]
     pub fn is_wildcard(&self) -> bool {
         matches!(self.host.as_str(), "" | "0.0.0.0" | "::")
-    }
-
-    pub fn is_any(&self) -> bool {
-        self.is_wildcard()
     }
 
     /// Whether the broker advertises to each client the address that the client connected to.

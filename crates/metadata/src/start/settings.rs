@@ -184,10 +184,6 @@ impl Settings {
         warnings
     }
 
-    pub fn doubts(&self) -> Vec<String> {
-        self.warnings()
-    }
-
     /// A value, or Kafka's default.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&str> {

@@ -205,7 +205,10 @@ fn apply_step(cluster: &mut Cluster, step: &Step) {
                 epoch: LeaderEpoch::from_wire(*epoch).unwrap(),
                 in_sync: vec![BrokerId(1)],
             };
-            cluster.run(|controller, _| controller.report_leaders(vec![report]));
+            let known = cluster.image.topic_by_id(id);
+            let exists = known.is_some_and(|it| it.partition(report.partition).is_some());
+            let records = Vec::from_iter(exists.then_some(MetadataRecord::PartitionLed(report)));
+            cluster.run(|_, _| thalweg_metadata::controller::Outcome { records, reply: () });
         }
         Step::Register { id } => cluster.register(*id, None),
         Step::ProducerIds => {
@@ -533,7 +536,7 @@ fn alter(cluster: &mut Cluster, kind: i8, name: String, updates: ConfigUpdates) 
         resources,
         validate_only: false,
     };
-    cluster.run(|controller, _| controller.alter_configs(&command));
+    cluster.run(|controller, _| controller.alter_configs(&command, &[].into()));
 }
 
 proptest! {

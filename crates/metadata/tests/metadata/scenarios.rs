@@ -315,8 +315,8 @@ fn alter(cluster: &mut Cluster, rest: &str, replace: bool) -> String {
         resources: resources.collect(),
         validate_only: false,
     };
-    let (records, replies) =
-        cluster.run(|controller: &Controller<'_>, _| controller.alter_configs(&command));
+    let (records, replies) = cluster
+        .run(|controller: &Controller<'_>, _| controller.alter_configs(&command, &[].into()));
     let mut text = format!("{records} records\n");
     for reply in replies {
         let outcome = reply

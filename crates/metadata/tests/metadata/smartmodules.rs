@@ -89,7 +89,8 @@ fn set(cluster: &mut Cluster, topic: &str, configs: &[(&str, &str)]) -> Result<(
         }],
         validate_only: false,
     };
-    let (_, mut replies) = cluster.run(|controller, _| controller.alter_configs(&command));
+    let (_, mut replies) =
+        cluster.run(|controller, _| controller.alter_configs(&command, &[].into()));
     replies.remove(0).result
 }
 

@@ -9,6 +9,7 @@ mod known;
 mod lenient;
 mod marks;
 mod messages;
+mod old_data;
 mod options;
 mod print;
 mod sample;

@@ -29,7 +29,7 @@ fn submission(body: Value) -> Submission {
 fn replay(registry: &mut Registry, offset: usize, Record { key, value }: &Record) {
     let value = value.as_deref().map(str::as_bytes);
     registry
-        .replay_with_timestamp(offset.try_into().unwrap(), Some(0), key.as_bytes(), value)
+        .replay(offset.try_into().unwrap(), Some(0), key.as_bytes(), value)
         .unwrap();
 }
 

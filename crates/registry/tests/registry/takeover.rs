@@ -130,7 +130,7 @@ fn the_first_schema_keeps_an_id_that_was_given_twice() {
     assert!(
         topic
             .registry
-            .replay(2, key, Some(value.as_bytes()))
+            .replay(2, None, key, Some(value.as_bytes()))
             .is_err()
     );
     assert_eq!(topic.live(), [("s", 1), ("t", 1)]);

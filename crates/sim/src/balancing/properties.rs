@@ -412,7 +412,11 @@ impl Model {
         )?;
         self.require(self.moves == moves + held, "a drain moves nothing else")?;
         self.require(
-            self.image.features().next().is_none(),
+            self.image
+                .intents()
+                .chain(self.image.obsolete_intents())
+                .next()
+                .is_none(),
             "no intent is left over",
         )
     }

@@ -16,7 +16,7 @@ use thalweg_metadata::controller::{
     CreatedTopic, NewTopic, Outcome, PartitionReassignment, ReassignPartitions, ReplicationFactor,
     ResourceUpdate, TopicReply, TopicTarget, UncleanChoice,
 };
-use thalweg_metadata::record::{FeatureLevelSet, Role};
+use thalweg_metadata::record::{FORMAT, FeatureLevelSet, FormatRaised, Role};
 use thalweg_metadata::{Controller, MetadataImage, MetadataRecord};
 use thalweg_model::{
     BrokerId, ErrorCode, LeaderEpoch, Now, Offset, ReplicaId, Tick, Timestamp, Uuid,
@@ -139,7 +139,9 @@ fn decide(
                 features: Vec::new(),
             };
             let mut records = controller.bootstrap(&bootstrap).records;
-            records.extend(controller.allow_sole_voters().records);
+            records.push(MetadataRecord::FormatRaised(FormatRaised {
+                format: FORMAT,
+            }));
             (records, Completion::NoResponse)
         }
         Command::CreateOffsets(partitions) => {
@@ -173,7 +175,7 @@ fn decide(
             Completion::NoResponse,
         ),
         Command::Register(record, role) => {
-            for_node(controller::register_as(controller, &record, role))
+            for_node(controller::register(controller, &record, role))
         }
         Command::CompleteReassignment(moved) => {
             for_node(controller::complete_reassignments(controller, &moved))
@@ -188,7 +190,7 @@ fn decide(
             for_node(controller::replace_corrupt(controller, &corrupt))
         }
         Command::ElectUnclean(choice, now) => {
-            let elected = controller.elect_unclean_with(&[choice], &|it| term_of_election(it, now));
+            let elected = controller.elect_unclean(&[choice], &|it| term_of_election(it, now));
             (elected.records, Completion::NoResponse)
         }
         Command::Balance(changes) => (controller.balance(&changes).records, Completion::NoResponse),
@@ -311,10 +313,13 @@ fn administer(
                     .to_string(),
                 updates: ConfigUpdates::ReplaceAll(tiering_configs(*is_on)),
             };
-            let Outcome { records, reply } = controller.alter_configs(&AlterConfigs {
-                resources: vec![update],
-                validate_only: false,
-            });
+            let Outcome { records, reply } = controller.alter_configs(
+                &AlterConfigs {
+                    resources: vec![update],
+                    validate_only: false,
+                },
+                &[].into(),
+            );
             let refusal = reply.into_iter().find_map(|resource| resource.result.err());
             refusal.map_or(Ok((records, *topic)), |refusal| Err(refusal.code))
         }

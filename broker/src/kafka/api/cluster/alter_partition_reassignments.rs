@@ -72,7 +72,7 @@ async fn reassign(
             may_change_factor: request.allow_replication_factor_change,
         };
         let cluster = &caller.kafka.cluster;
-        let recorded = cluster.command(|it| it.reassign_and_pin(&command)).await;
+        let recorded = cluster.command(|it| it.reassign_partitions(&command)).await;
         replies.extend(recorded.map_err(|error| error.refusal())?);
     }
     Ok(replies)

@@ -31,8 +31,8 @@ pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::ApiVersions, 0, 5, h
 const LOWEST_LEVEL_ZERO_FROM: i16 = 4;
 /// The client software names of the command line, the HTTP API and edge nodes.
 const OWN_CLIENTS: [&str; 3] = [CLI_CLIENT_ID, HTTP_CLIENT_ID, "thalweg-edge"];
-/// The worker's client software name, and the one extension that it uses. Release 0.4.0 does not
-/// advertise it, so it also shows that ListOffsets tells what compaction has removed.
+/// The worker's client software name, and the one extension that it uses. It also tells the worker
+/// that the broker is Thalweg.
 const OF_WORKER: (&str, ApiKey) = ("thalweg-flow", ApiKey::DescribeCompaction);
 /// Advertised only if the metrics have a destination, as in Kafka.
 const CLIENT_METRICS: [ApiKey; 2] = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];

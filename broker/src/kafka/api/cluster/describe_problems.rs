@@ -3,7 +3,7 @@
 //! Versions: 0
 //! Behaviour: this node queries every reachable node. Each problem has a node, a kind, a count and
 //! a message. Messages name no topic, since the client may not be allowed to see it.
-//! Not done: nodes of release 0.3.0 and earlier report nothing.
+//! Not done: a node that does not respond reports nothing.
 
 use thalweg_wire::messages::describe_problems_response::ClusterProblem;
 use thalweg_wire::messages::{DescribeProblemsRequest, DescribeProblemsResponse};

@@ -4,9 +4,7 @@
 //! Behaviour: -1 is the latest offset for the isolation level, -2 the earliest, -3 the record with
 //! the highest timestamp, -4 the earliest local offset, -5 the last offset in tiered storage, and
 //! -6 the first not yet uploaded. A timestamp finds the first record (not batch) at or after it, in
-//! either tier. No match gives offset -1, timestamp -1 and no error. Beyond Kafka, -1001 to -1004
-//! give the offset after the leader's last rewritten segment, its last record with an unknown
-//! history, its last expired tombstone, and its last record that was dropped for lack of a key.
+//! either tier. No match gives offset -1, timestamp -1 and no error.
 //! - 2: isolation level.
 //! - 4: leader epochs.
 //!
@@ -154,7 +152,8 @@ async fn find(
     Ok(found.map(|it| FoundOffset { offset, ..it }))
 }
 
-/// The offset that a timestamp of our own asks for.
+/// The offset that a worker of 0.6.0 asks for with a timestamp from -1001 to -1004. Brokers are
+/// upgraded before workers, and such a worker could miss a deletion without the answer (ADR 0079).
 fn removal(timestamp: i64) -> Option<fn(Removals) -> Offset> {
     Some(match timestamp {
         -1001 => |it| it.rewritten_until,

@@ -152,7 +152,7 @@ fn alter_checked(
         resources: allowed.map(|(update, _)| (*update).clone()).collect(),
         validate_only: command.validate_only,
     };
-    let Outcome { records, reply } = controller.alter_configs_with(&allowed, others);
+    let Outcome { records, reply } = controller.alter_configs(&allowed, others);
 
     let mut applied = reply.into_iter();
     let replies = checked

@@ -1,17 +1,14 @@
 //! The entries with which `thalweg-flow` describes the table in a topic. They have the ACLs of its
 //! records: WRITE sets them, and READ shows them.
-//!
-//! They are stored as the configs of `TOPIC/ID`, which is no legal name. So a later topic of the same
-//! name does not inherit them, and release 0.5.0 keeps and ignores them.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use thalweg_client::tables::{DEFINITION, INPUTS, STATE, VALUE_BYTES_MAX};
-use thalweg_metadata::config::ConfigResource;
+use thalweg_client::tables::VALUE_BYTES_MAX;
 use thalweg_metadata::controller::{Outcome, Refusal};
 use thalweg_metadata::image::MetadataImage;
-use thalweg_metadata::record::{ConfigRemoved, ConfigSet, MetadataRecord};
+use thalweg_metadata::record::TableEntry::{self, Definition, Inputs, State};
+use thalweg_metadata::record::{MetadataRecord, TableEntrySet};
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::Operation;
 use thalweg_wire::messages::IncrementalAlterConfigsRequest;
@@ -20,21 +17,6 @@ use thalweg_wire::messages::incremental_alter_configs_request::AlterConfigsResou
 
 use crate::kafka::call::Caller;
 use crate::kafka::rights::Rights;
-
-fn resource_of(image: &MetadataImage, topic: &str) -> Option<ConfigResource> {
-    let id = image.topic(topic)?.id;
-    Some(ConfigResource::Topic(format!("{topic}/{id}").into()))
-}
-
-/// Returns each resource that has entries, with the name of its topic.
-fn stored(image: &MetadataImage) -> impl Iterator<Item = (&str, &ConfigResource)> {
-    image.configured().filter_map(|resource| {
-        let ConfigResource::Topic(name) = resource else {
-            return None;
-        };
-        Some((name.split_once('/')?.0, resource))
-    })
-}
 
 fn allows(rights: Option<&Rights>, operation: Operation, topic: &str) -> bool {
     rights.is_none_or(|it| it.topic(operation, topic))
@@ -64,24 +46,24 @@ pub(super) fn describe(name: &str, caller: &Caller) -> Vec<DescribeConfigsResour
         Rights::new(&caller.kafka, &caller.peer, 0),
     );
     let may = |operation, topic: &str| allows(rights.as_ref(), operation, topic);
-    let value = |topic: &str, key: &str| image.configs(&resource_of(&image, topic)?).get(key);
+    let value = |topic: &str, key| image.table_entry(topic, key);
     let topics = match name {
-        "" => stored(&image).map(|it| it.0).collect(),
+        "" => image.described_topics().collect(),
         _ => vec![name],
     };
     let visible = topics
         .into_iter()
         .filter(|it| may(Operation::Read, it) || may(Operation::Write, it));
     let mut shown: BTreeSet<_> = visible
-        .flat_map(|it| [(it, DEFINITION), (it, STATE)])
+        .flat_map(|it| [(it, Definition), (it, State)])
         .collect();
 
     let mut unvisited = Vec::from_iter(may(Operation::Read, name).then_some(name));
     while let Some(topic) = unvisited.pop() {
-        let inputs = value(topic, INPUTS)
+        let inputs = value(topic, Inputs)
             .into_iter()
             .flat_map(|it| it.split(','));
-        unvisited.extend(inputs.filter(|it| shown.insert((*it, STATE))));
+        unvisited.extend(inputs.filter(|it| shown.insert((*it, State))));
     }
     let is_hidden = |topic: &str| {
         !may(Operation::Describe, topic)
@@ -97,14 +79,14 @@ pub(super) fn describe(name: &str, caller: &Caller) -> Vec<DescribeConfigsResour
                 is_hidden(topic).then(|| format!("#{number}")),
             );
             let has_hidden_input =
-                || value(topic, INPUTS).is_some_and(|it| it.split(',').any(is_hidden));
-            let text = if key == STATE && (alias.is_some() || has_hidden_input()) {
+                || value(topic, Inputs).is_some_and(|it| it.split(',').any(is_hidden));
+            let text = if key == State && (alias.is_some() || has_hidden_input()) {
                 redacted(stored, alias.as_deref())?
             } else {
                 stored.to_string()
             };
             Some(DescribeConfigsResourceResult {
-                name: format!("{}/{key}", alias.as_deref().unwrap_or(topic)).into(),
+                name: format!("{}/{}", alias.as_deref().unwrap_or(topic), key.name()).into(),
                 value: Some(text.into()),
                 documentation: None,
                 ..DescribeConfigsResourceResult::default()
@@ -113,7 +95,7 @@ pub(super) fn describe(name: &str, caller: &Caller) -> Vec<DescribeConfigsResour
     entries.collect()
 }
 
-/// Sets the entries of each resource, and removes those of deleted topics.
+/// Sets the entries of each resource.
 pub(super) async fn alter(
     request: &IncrementalAlterConfigsRequest,
     caller: &Caller,
@@ -124,16 +106,6 @@ pub(super) async fn alter(
     );
     let altered = cluster.command(|_| {
         let (image, mut records) = (cluster.image(), Vec::new());
-        for (_, resource) in
-            stored(&image).filter(|it| resource_of(&image, it.0).as_ref() != Some(it.1))
-        {
-            records.extend(
-                image
-                    .configs(resource)
-                    .keys()
-                    .map(|key| record(resource, key, "")),
-            );
-        }
         let mut seen = BTreeSet::new();
         let reply = Vec::from_iter(request.resources.iter().map(|it| {
             if !seen.insert(it.resource_name.as_str()) {
@@ -161,43 +133,31 @@ fn changes(
     }
     // The error for an unknown topic would make clients try again.
     let invalid = |text: &str| Refusal::new(ErrorCode::InvalidRequest, text);
-    let resource = resource_of(image, &update.resource_name)
-        .ok_or_else(|| invalid("The topic does not exist."))?;
-    let (mut records, mut unused) = (Vec::new(), BTreeSet::from([DEFINITION, STATE, INPUTS]));
+    let name = update.resource_name.as_str();
+    let topic = image.topic(name).map(|it| it.id);
+    let topic = topic.ok_or_else(|| invalid("The topic does not exist."))?;
+    let (mut records, mut seen) = (Vec::new(), BTreeSet::new());
     for config in &update.configs {
-        let (key, mut value) = (
-            config.name.as_str(),
-            config.value.as_deref().unwrap_or_default().to_owned(),
-        );
-        if !unused.remove(key) || value.len() > VALUE_BYTES_MAX || config.config_operation != 0 {
-            return Err(invalid(
-                "An entry is unknown, repeated or too large, or its operation is not SET.",
-            ));
-        }
-        if key == INPUTS {
+        let mut value = config.value.as_deref().unwrap_or_default().to_owned();
+        let is_valid = value.len() <= VALUE_BYTES_MAX && config.config_operation == 0;
+        let entry = TableEntry::named(&config.name).filter(|&it| is_valid && seen.insert(it));
+        let entry = entry.ok_or_else(|| {
+            invalid("An entry is unknown, repeated or too large, or its operation is not SET.")
+        })?;
+        if entry == Inputs {
             // The readers of this topic get the states of those.
-            value = Vec::from_iter(
-                value
-                    .split(',')
-                    .filter(|it| allows(rights, Operation::Read, it)),
-            )
-            .join(",");
+            let readable = value
+                .split(',')
+                .filter(|it| allows(rights, Operation::Read, it));
+            value = Vec::from_iter(readable).join(",");
         }
-        if image.configs(&resource).get(key).map_or("", |it| &**it) != value {
-            records.push(record(&resource, key, &value));
+        if image.table_entry(name, entry).map_or("", |it| &**it) != value {
+            records.push(MetadataRecord::TableEntrySet(TableEntrySet {
+                topic,
+                entry,
+                value: value.into(),
+            }));
         }
     }
     Ok(records)
-}
-
-fn record(resource: &ConfigResource, key: &str, value: &str) -> MetadataRecord {
-    let (resource, key) = (resource.clone(), key.into());
-    match value {
-        "" => MetadataRecord::ConfigRemoved(ConfigRemoved { resource, key }),
-        _ => MetadataRecord::ConfigSet(ConfigSet {
-            resource,
-            key,
-            value: value.into(),
-        }),
-    }
 }

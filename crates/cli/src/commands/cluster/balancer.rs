@@ -84,24 +84,17 @@ pub(super) fn size(bytes: i64) -> String {
     HumanBytes(bytes.unsigned_abs()).to_string()
 }
 
-/// Whether all reachable brokers have a balancer, so that it does not matter which is the
-/// controller.
+/// Whether the brokers have a balancer, which those of Apache Kafka lack.
 pub(super) async fn is_available(session: &Session) -> Result<bool, Failure> {
-    let mut connections = vec![session.client.any().await?];
-    for broker in session.client.metadata(None, false).await?.brokers {
-        connections.extend(session.client.broker(broker.node_id).await);
-    }
-    Ok(connections
-        .iter()
-        .all(|connection| connection.version_of(ApiKey::DescribeBalance).is_ok()))
+    let connection = session.client.any().await?;
+    Ok(connection.version_of(ApiKey::DescribeBalance).is_ok())
 }
 
 pub(super) async fn require(session: &Session) -> Result<(), Failure> {
     if is_available(session).await? {
         return Ok(());
     }
-    Err(Failure::new("this cluster has no balancer")
-        .why("it needs Thalweg 0.4.0 or later on all nodes"))
+    Err(Failure::new("this cluster has no balancer").why("only Thalweg's brokers have one"))
 }
 
 pub(super) fn request(action: &str, nodes: &[i32]) -> AlterBalanceRequest {

@@ -1,5 +1,5 @@
 //! Plans and submits reassignments from the command line, for clusters whose controller has no
-//! balancer: Apache Kafka, and earlier releases. Sizes and disks are not considered.
+//! balancer: Apache Kafka. Sizes and disks are not considered.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Asks the leaders of partitions what compaction has removed. Only our brokers know that, from
-//! release 0.5.0 on, and each only of its own replica.
+//! Asks the leaders of partitions what compaction has removed. Only our brokers know that, and
+//! each only of its own replica.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -81,7 +81,7 @@ pub struct Removals {
     epochs: BTreeMap<TopicPartition, [Option<i32>; 2]>,
     /// For each partition, the offset after the last record that it had dropped for good at first.
     pub(super) lost_until: BTreeMap<TopicPartition, i64>,
-    /// Whether the brokers are another product's, or of release 0.4.0.
+    /// Whether the brokers do not tell what they have removed, as with Apache Kafka.
     pub(super) are_foreign: bool,
 }
 

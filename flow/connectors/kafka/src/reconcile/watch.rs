@@ -165,7 +165,7 @@ impl ExpiryWatch {
         }
     }
 
-    /// The consumer has all deletions from before this time. Release 0.4.0 has stored none.
+    /// The consumer has all deletions from before this time, if that is known.
     pub fn current_at_ms(&self) -> Option<i64> {
         self.current_at_ms
     }

@@ -14,7 +14,8 @@
 //! - 13: topic ids. A session that changes between names and ids is refused.
 //! - 16: current leader hints (KIP-951).
 //!
-//! The HTTP API requests zero bytes to wait for records without receiving them.
+//! The HTTP API requests zero bytes to wait for records without receiving them. With the tagged
+//! field `OnlyRemovals`, the worker gets what compaction has removed instead of records (ADR 0079).
 //!
 //! Not done: a replica id is ignored, so that no client sees more than a consumer.
 
@@ -130,7 +131,7 @@ fn handle(call: Call) -> Reply {
         kafka,
     };
 
-    if fetch.has_views() {
+    if !request.only_removals && fetch.has_views() {
         // The readers of views refer to their partitions by position, so all stay active.
         if let Some(mut idle) = fetch.idle.take() {
             idle.wake_all(&mut fetch.requested);

@@ -10,7 +10,7 @@ use thalweg_replica::{AccessError, Isolation, Marks};
 use thalweg_wire::Str;
 use thalweg_wire::fetch::{FetchedPartition, Piece};
 use thalweg_wire::messages::FetchRequest;
-use thalweg_wire::messages::fetch_response::{AbortedTransaction, EpochEndOffset};
+use thalweg_wire::messages::fetch_response::{AbortedTransaction, EpochEndOffset, Removals};
 
 use super::Fetch;
 use super::requested::{RequestedPartition, TopicKey};
@@ -39,6 +39,8 @@ pub(super) struct Limits {
     pub(super) bytes_max: usize,
     pub(super) isolation: Isolation,
     by_id: bool,
+    /// The client wants to know what compaction has removed, and no records.
+    only_removals: bool,
     /// The client's rack, if given, which allows a follower to serve the fetch.
     rack: Option<Str>,
     /// The client's permissions, or `None` if it is unrestricted.
@@ -60,6 +62,7 @@ impl Limits {
             bytes_max,
             isolation,
             by_id: version >= TOPIC_ID_FROM,
+            only_removals: request.only_removals,
             rack: (!request.rack_id.is_empty()).then(|| request.rack_id.clone()),
             rights: None,
             has_sendfile: false,
@@ -330,6 +333,13 @@ fn read_partition(
         }
         Err(error) => return Ok(failed(error)),
     };
+    if limits.only_removals {
+        let mut found = failed(ErrorCode::NotLeaderOrFollower);
+        if let Some(removals) = removals(kafka, group) {
+            (found.partition.error_code, found.partition.removals) = (0, Some(removals.into()));
+        }
+        return Ok(found);
+    }
 
     let fetch = PartitionFetch {
         route,
@@ -357,6 +367,18 @@ fn read_partition(
             }
             failed(errors::access(&error))
         }
+    })
+}
+
+/// What compaction has removed from a partition, if this node leads it.
+fn removals(kafka: &KafkaApi, group: GroupId) -> Option<Removals> {
+    let removals = kafka.partitions.removals(group)?;
+    Some(Removals {
+        leader_epoch: kafka.partitions.leader_epoch(group)?.value(),
+        rewritten_until: removals.rewritten_until.value(),
+        unknown_until: removals.unknown_until.value(),
+        tombstones_until: removals.tombstones_until.value(),
+        keyless_until: removals.keyless_until.value(),
     })
 }
 
