@@ -81,7 +81,7 @@ impl Cluster {
         self.send_statuses();
     }
 
-    /// Whether every connected node whose release sends statuses has witnessed this start.
+    /// Whether every connected node that sends statuses has witnessed this start.
     fn has_all_witnesses(&self) -> bool {
         let nodes: Vec<_> = (self.partitions).with_shard(|shard| shard.linked_nodes().collect());
         let mut nodes = nodes.into_iter().filter(|&node| self.peers.is_up(node));

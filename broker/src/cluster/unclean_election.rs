@@ -240,27 +240,32 @@ impl Cluster {
         lacking.retain(|&id, (partition, ends, _)| {
             !self.has_live_leader(id) || is_beyond_repair(partition, ends)
         });
-        let chosen = lacking.into_iter().filter_map(|(id, (partition, ends, reports))| {
-            if let Some((node, report)) = reports.iter().find(|(_, report)| !report.obstacle.is_empty()) {
-                return Some(Err(format!("node {node} {}", report.obstacle)));
-            }
-            let (choice, survival) = remains::choose((id, partition), &ends, &reports)?;
-            if survival == Survival::Quorum {
-                return None;
-            }
-            let unread = partition.replicas.iter().find(|replica| {
-                ends.contains(&(replica.broker, None))
-                    && !image.is_lost(replica)
-                    && reports.iter().all(|(node, _)| *node != replica.broker)
+        let chosen = lacking
+            .into_iter()
+            .filter_map(|(id, (partition, ends, reports))| {
+                if let Some((node, report)) = reports
+                    .iter()
+                    .find(|(_, report)| !report.obstacle.is_empty())
+                {
+                    return Some(Err(format!("node {node} {}", report.obstacle)));
+                }
+                let (choice, survival) = remains::choose((id, partition), &ends, &reports)?;
+                if survival == Survival::Quorum {
+                    return None;
+                }
+                let unread = partition.replicas.iter().find(|replica| {
+                    ends.contains(&(replica.broker, None))
+                        && !image.is_lost(replica)
+                        && reports.iter().all(|(node, _)| *node != replica.broker)
+                });
+                Some(match unread.filter(|_| survival == Survival::Nothing) {
+                    Some(replica) => Err(format!(
+                        "node {} has not reported what is left of its replica: repeat the election",
+                        replica.broker
+                    )),
+                    None => Ok(choice),
+                })
             });
-            Some(match unread.filter(|_| survival == Survival::Nothing) {
-                Some(replica) => Err(format!(
-                    "node {} runs a release that cannot salvage its damaged replica: upgrade it, and repeat the election",
-                    replica.broker
-                )),
-                None => Ok(choice),
-            })
-        });
         Ok(chosen.collect())
     }
 

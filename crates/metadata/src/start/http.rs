@@ -39,7 +39,6 @@ pub struct HttpSettings {
     pub listeners: Vec<HttpListener>,
     /// Where requests need no credentials.
     pub anonymous_access: AnonymousHttp,
-    pub anonymous: Option<bool>,
     /// Public host names, in lower case.
     pub hosts: Vec<String>,
 }
@@ -76,11 +75,6 @@ pub fn http_settings(settings: &Settings) -> Result<HttpSettings, Problem> {
     Ok(HttpSettings {
         listeners: listeners.collect::<Result<_, _>>()?,
         anonymous_access: anonymous,
-        anonymous: match anonymous {
-            AnonymousHttp::Never => Some(false),
-            AnonymousHttp::Auto | AnonymousHttp::IfOpen => None,
-            AnonymousHttp::Always => Some(true),
-        },
         hosts: hosts.map(|host| host.to_ascii_lowercase()).collect(),
     })
 }

@@ -208,7 +208,7 @@ fn apply_step(cluster: &mut Cluster, step: &Step) {
             let known = cluster.image.topic_by_id(id);
             let exists = known.is_some_and(|it| it.partition(report.partition).is_some());
             let records = Vec::from_iter(exists.then_some(MetadataRecord::PartitionLed(report)));
-            cluster.run(|_, _| thalweg_metadata::controller::Outcome { records, reply: () });
+            cluster.run(|_, _| Outcome { records, reply: () });
         }
         Step::Register { id } => cluster.register(*id, None),
         Step::ProducerIds => {
