@@ -135,7 +135,7 @@ impl Node {
                 Effect::WriteBlock(job) => then(job.perform(), Shard::block_written),
                 Effect::WriteBulk(job) => then(job.perform(), Shard::bulk_written),
                 Effect::WriteStretches(job) => then((job.perform(), now), |shard, (done, now)| {
-                    shard.ranges_written(done, now)
+                    shard.ranges_written(done, now);
                 }),
                 Effect::Checkpoint(job) => then(job.perform(), Shard::checkpointed),
                 Effect::Grow(job) => then(job.perform(), Shard::journal_grown),

@@ -30,12 +30,20 @@ pub enum Verdict {
     /// Too few clocks are known. Nothing expires.
     Unknown,
     /// A majority agrees on this origin, or was the last to do so.
-    Agreed { origin: i64, until: Tick },
+    Agreed {
+        /// The majority's origin.
+        origin: i64,
+        /// When the verdict becomes void.
+        until: Tick,
+    },
     /// No majority agrees. Data expires by the latest time that a majority has reached. It is
     /// stamped with the `latest` clock, so that it does not expire early whichever one is right.
     Disputed {
+        /// The latest origin that a majority has reached.
         origin: i64,
+        /// The origin of the latest clock.
         latest: i64,
+        /// When the verdict becomes void.
         until: Tick,
     },
 }

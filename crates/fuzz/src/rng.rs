@@ -15,10 +15,6 @@ impl Rng {
         number
     }
 
-    pub fn roll(&mut self) -> u64 {
-        self.next_u64()
-    }
-
     /// A number below `bound`; 0 if that is 0.
     pub fn below(&mut self, bound: usize) -> usize {
         let bound = u64::try_from(bound).unwrap_or(u64::MAX).max(1);

@@ -24,10 +24,6 @@ impl Garbage {
         }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.queue.is_empty()
-    }
-
     pub(crate) fn add(&mut self, names: impl IntoIterator<Item = String>, now: Tick) {
         let due = now.after(self.delay);
         self.queue.extend(names.into_iter().map(|name| (due, name)));
