@@ -109,44 +109,58 @@ pub fn decode_stream<'a>(
     if encoding == UTF_8 {
         return Ok(Box::new(input));
     }
-    let decoded = Decoded {
+    Ok(Box::new(Decoded {
         input,
         decoder: encoding.new_decoder_without_bom_handling(),
+        text: String::with_capacity(BUFFER_BYTES),
+        consumed: 0,
         is_ended: false,
         is_malformed: false,
-    };
-    Ok(Box::new(BufReader::with_capacity(BUFFER_BYTES, decoded)))
+    }))
 }
 
-/// Only a [`BufReader`] reads this, so each buffer has room for a character.
+/// The decoder writes whole characters, so it needs a buffer that does not depend on the caller's.
 struct Decoded<R> {
     input: R,
     decoder: Decoder,
+    text: String,
+    consumed: usize,
     is_ended: bool,
     is_malformed: bool,
 }
 
-impl<R: BufRead> Read for Decoded<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while !self.is_ended && !self.is_malformed {
+impl<R: BufRead> BufRead for Decoded<R> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        while self.consumed == self.text.len() && (self.is_malformed || !self.is_ended) {
+            if self.is_malformed {
+                let name = self.decoder.encoding().name();
+                let cause = format!("the input is not valid {name} text");
+                return Err(io::Error::new(io::ErrorKind::InvalidData, cause));
+            }
             let bytes = self.input.fill_buf()?;
-            self.is_ended = bytes.is_empty();
-            let (result, read, written) =
-                (self.decoder).decode_to_utf8_without_replacement(bytes, buffer, self.is_ended);
+            self.text.clear();
+            (self.consumed, self.is_ended) = (0, bytes.is_empty());
+            let (result, read) = (self.decoder).decode_to_string_without_replacement(
+                bytes,
+                &mut self.text,
+                self.is_ended,
+            );
             self.input.consume(read);
             self.is_malformed = matches!(result, DecoderResult::Malformed(..));
-            if written > 0 {
-                return Ok(written);
-            }
         }
-        if self.is_malformed {
-            let cause = format!(
-                "the input is not valid {} text",
-                self.decoder.encoding().name()
-            );
-            return Err(io::Error::new(io::ErrorKind::InvalidData, cause));
-        }
-        Ok(0)
+        Ok(&self.text.as_bytes()[self.consumed..])
+    }
+
+    fn consume(&mut self, bytes: usize) {
+        self.consumed += bytes;
+    }
+}
+
+impl<R: BufRead> Read for Decoded<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.fill_buf()?.read(buffer)?;
+        self.consume(read);
+        Ok(read)
     }
 }
 
@@ -238,6 +252,16 @@ mod tests {
         }
         assert_eq!(stream(b"ok\n\x81 x", SHIFT_JIS), (b"ok\n".into(), false));
         assert_eq!(stream(b"\xff\xfea\0b", UTF_8), (b"a".into(), false));
+    }
+
+    #[test]
+    fn a_stream_may_be_longer_than_the_buffers() {
+        let text = "Zoë 😀 日本\n".repeat(BUFFER_BYTES / 4);
+        let bytes = utf16(&text, u16::to_le_bytes);
+        let mut all = String::new();
+        let mut input = decode_stream(&bytes[..], UTF_16LE).unwrap();
+        input.read_to_string(&mut all).unwrap();
+        assert!(all == text);
     }
 
     #[test]
