@@ -330,7 +330,7 @@ pub(super) fn start(
         }
     });
 
-    Some(move |metrics| thalweg_api::router_with_metrics(&schemas, policy, Some(metrics)))
+    Some(move |metrics| thalweg_api::router(&schemas, policy, metrics))
 }
 
 async fn publish_images(

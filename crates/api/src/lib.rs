@@ -52,20 +52,9 @@ fn documented() -> OpenApiRouter {
         .merge(jobs::routes())
 }
 
-/// All routes. Each request must carry a [`Connection`] as an extension.
-pub fn router(node: Arc<dyn Node>, policy: Policy) -> Router {
-    router_with(&Schemas::new(node), policy)
-}
-
-/// As [`router`], with a registry that also validates the broker's records.
-pub fn router_with(schemas: &Schemas, policy: Policy) -> Router {
-    router_with_metrics(schemas, policy, None)
-}
-
-/// As [`router_with`], with the route of the metrics for callers who may describe the cluster.
-pub fn router_with_metrics(schemas: &Schemas, policy: Policy, metrics: Option<Router>) -> Router {
-    let metrics =
-        metrics.map(|routes| routes.route_layer(from_fn(guard::require_describe_cluster)));
+/// All routes. Each request must carry a [`Connection`] as an extension. Only callers who may
+/// describe the cluster reach those of `metrics`.
+pub fn router(schemas: &Schemas, policy: Policy, metrics: Router) -> Router {
     let guard = Arc::new(Guard::new(Arc::clone(&schemas.store), policy));
 
     let versioned =
@@ -75,7 +64,7 @@ pub fn router_with_metrics(schemas: &Schemas, policy: Policy, metrics: Option<Ro
     document.merge(more);
     let routes = api
         .merge(records::rest_proxy())
-        .merge(metrics.unwrap_or_default())
+        .merge(metrics.route_layer(from_fn(guard::require_describe_cluster)))
         .merge(registry::routes(Arc::clone(&schemas.store)).route_layer(from_fn(audit::registry)))
         .route(
             "/api/v1/openapi.json",

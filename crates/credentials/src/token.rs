@@ -131,10 +131,6 @@ impl KeySet {
         }
     }
 
-    pub fn knows(&self, token: &str) -> bool {
-        self.has_key_for(token)
-    }
-
     /// Validates a token at `now_ms`, in milliseconds since 1970, and returns its subject.
     ///
     /// # Errors

@@ -200,15 +200,6 @@ impl ScramFirst {
         };
         (server_first, server)
     }
-
-    pub fn answer(
-        self,
-        mechanism: Mechanism,
-        keys: ScramKeys,
-        nonce: &str,
-    ) -> (String, ScramServer) {
-        self.challenge(mechanism, keys, nonce)
-    }
 }
 
 /// `=2C` stands for a comma and `=3D` for `=` in a name.

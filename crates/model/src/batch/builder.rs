@@ -91,10 +91,6 @@ impl BatchBuilder {
         self.records.len()
     }
 
-    pub fn plain_bytes(&self) -> usize {
-        self.uncompressed_bytes()
-    }
-
     /// Finishes the batch, with base offset 0 and no leader epoch.
     ///
     /// # Errors

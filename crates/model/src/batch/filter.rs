@@ -348,10 +348,6 @@ impl StoredBatch {
         Ok(())
     }
 
-    pub fn heads(&self, visit: impl FnMut(&RecordHead<'_>)) -> Result<(), WalkError> {
-        self.for_each_head(visit)
-    }
-
     /// Keeps the records for which `keep` returns true. It may be called twice per record.
     ///
     /// # Errors

@@ -117,10 +117,6 @@ impl StoredBatch {
         let header = BatchHeader::decode(&bytes).expect("the header is complete");
         Self::new(header, bytes.freeze())
     }
-
-    pub fn arrived(&self, base: Offset, arrival: Timestamp, kind: TimestampType) -> Self {
-        self.restamped_for_core(base, arrival, kind)
-    }
 }
 
 #[cfg(test)]

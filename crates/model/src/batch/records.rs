@@ -60,10 +60,6 @@ impl Unpacked {
         })
     }
 
-    pub fn within(header: &BatchHeader, payload: Bytes, limit: usize) -> Result<Self, RecordError> {
-        Self::with_limit(header, payload, limit)
-    }
-
     /// The records of a batch that has no offsets yet: they count from 0.
     ///
     /// # Errors
@@ -80,10 +76,6 @@ impl Unpacked {
     #[must_use]
     pub fn uncompressed(&self) -> &Bytes {
         &self.uncompressed
-    }
-
-    pub fn plain(&self) -> &Bytes {
-        self.uncompressed()
     }
 
     /// The records in order.

@@ -72,10 +72,6 @@ impl BatchSummary {
         })
     }
 
-    pub fn of(batch: &[u8], decompresses: bool, record_bytes_max: u64) -> Option<Self> {
-        Self::compute(batch, decompresses, record_bytes_max)
-    }
-
     /// `None` if the records were not read or one of them is invalid.
     #[must_use]
     pub fn records(&self) -> Option<&RecordsSummary> {
@@ -89,9 +85,5 @@ impl RecordsSummary {
     pub fn max_timestamp(&self) -> Timestamp {
         let newest = self.timestamps.map(|(_, newest)| newest);
         newest.map_or(Timestamp::NONE, |it| it.max(Timestamp::NONE))
-    }
-
-    pub fn newest(&self) -> Timestamp {
-        self.max_timestamp()
     }
 }
