@@ -6,15 +6,15 @@ export interface Operator {
   name: string;
   /** Of a source or a sink. */
   table?: string;
-  /** Indexes of the operators that feed it. Older workers do not report them. */
+  /** Indexes of the operators that feed it. */
   inputs?: number[];
   rows_in: Int;
   rows_out: Int;
-  /** Of its output. Older workers do not report it. */
+  /** Of its output. */
   rows_per_second?: number;
   late_rows: Int;
   timeless_rows?: Int;
-  /** Of a connector's step. Older workers do not report them. */
+  /** Of a connector's step. */
   bad_records?: Int;
   /** In milliseconds since 1970. */
   watermark?: Int | null;

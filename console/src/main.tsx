@@ -33,13 +33,8 @@ interface Section {
   Item?: (props: { name: string }) => VNode;
 }
 
-/** Links of release 0.4.0 have the balance below the cluster. */
-function ClusterItem({ name }: { name: string }): VNode {
-  return name === "balance" ? <BalancePage /> : <BrokerPage name={name} />;
-}
-
 const SECTIONS: Section[] = [
-  { title: "Cluster", icon: "M3 12h4l3-8 4 16 3-8h4", List: Overview, Item: ClusterItem },
+  { title: "Cluster", icon: "M3 12h4l3-8 4 16 3-8h4", List: Overview, Item: BrokerPage },
   { title: "Balance", icon: "M12 4v16M8 20h8M5 7h14M5 7l-3 7h6zM19 7l-3 7h6z", List: BalancePage },
   { title: "Topics", icon: "M4 6h16M4 12h16M4 18h10", List: Topics, Item: TopicPage },
   { title: "Groups", icon: "M4 4h6v6H4zM14 4h6v6h-6zM4 14h6v6H4zM14 14h6v6h-6z", List: Groups, Item: GroupPage },

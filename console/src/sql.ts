@@ -49,8 +49,8 @@ export function deploy(name: string, sql: string, replace: boolean, accept: stri
   return request("PUT", inPool(path`jobs/${name}`), { sql, zone: zone(), replace, accept });
 }
 
-/** Changes nothing. Workers before 0.5.0 give no plan. */
-export function planChange(name: string, sql: string, accept: string[]): Promise<ChangePlan | null> {
+/** Changes nothing. */
+export function planChange(name: string, sql: string, accept: string[]): Promise<ChangePlan> {
   return request("PUT", inPool(path`jobs/${name}`), { sql, zone: zone(), replace: true, accept, dry_run: true });
 }
 

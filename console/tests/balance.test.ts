@@ -96,7 +96,7 @@ test("maintenance takes the leaders off one broker at a time, and its end gives 
   assert.equal(await page.locator(LEADERS).nth(1).textContent(), "0");
   await open("cluster");
   await page.getByRole("cell", { name: "Maintenance", exact: true }).waitFor();
-  await open("cluster/balance");
+  await open("balance");
   await click("Maintenance", broker(3));
   await click("Confirm", dialog);
   await dialog.getByRole("alert").getByText("Node 2 is in maintenance").waitFor();
@@ -158,7 +158,7 @@ test("a user who may describe the cluster sees plans and changes nothing, and th
   await secured.send("POST", "/api/v1/acls", { principal: "User:viewer", ...right });
   const signIn = async (username: string): Promise<void> => {
     await page.request.post(`${secured.url}/api/v1/session`, { data: { username, password: "pw" } });
-    await page.goto(`${secured.url}/ui/#/cluster/balance`);
+    await page.goto(`${secured.url}/ui/#/balance`);
     await page.reload();
   };
   await signIn("viewer");

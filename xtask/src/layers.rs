@@ -172,6 +172,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
             "flow/model",
             "flow/yaml",
             "client",
+            "model",
             "platform",
             "text",
         ],

@@ -1,8 +1,7 @@
 // The jobs and connectors that thalweg-flow runs.
 
 import type { ComponentChildren, VNode } from "preact";
-import { useEffect } from "preact/hooks";
-import { type HttpError, path, request, withQuery } from "../api";
+import { type HttpError, path, request } from "../api";
 import { Action } from "../components/action";
 import { Graph } from "../components/graph";
 import { Alarm, Badge, Empty, Header, Loaded, Stats, Tabs } from "../components/page";
@@ -130,11 +129,6 @@ const EVENT_COLUMNS: Column<JobEvent>[] = [
 ];
 
 export function Jobs(): VNode {
-  // Links of release 0.3.0, in which this page had the editor.
-  const sql = useRoute().query.get("sql");
-  useEffect(() => {
-    if (sql) location.replace(withQuery("#/sql", { sql }));
-  }, [sql]);
   const hint = (
     <>
       Start <FlowCommand words="worker" />, then deploy a script from the <a href="#/sql">SQL editor</a>, or run{" "}

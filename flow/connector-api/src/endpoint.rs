@@ -50,8 +50,9 @@ impl Context {
         Ok(())
     }
 
+    /// Returns a text with the values of its secrets.
     pub fn resolve(&self, text: &Text) -> Result<String, String> {
-        self.secrets.substitute(&text.0)
+        self.secrets.substitute("", &text.0)
     }
 }
 

@@ -76,13 +76,9 @@ impl Secrets {
         self.values.insert(name.to_owned(), value);
     }
 
-    /// Replaces the references in a text. Values are not searched for further references.
-    pub fn substitute(&self, text: &str) -> Result<String, String> {
-        self.substitute_in("", text)
-    }
-
-    /// Replaces the references in the value of `key`, each escaped for its place.
-    pub fn substitute_in(&self, key: &str, text: &str) -> Result<String, String> {
+    /// Replaces the references in the value of `key`, each escaped for its place. Values are not
+    /// searched for further references.
+    pub fn substitute(&self, key: &str, text: &str) -> Result<String, String> {
         // In a connector file, a `${{` that starts no reference is an error.
         let mut rest = text;
         while let Some((_, _, after)) = split_reference(rest)? {
@@ -97,7 +93,7 @@ impl Secrets {
     /// Replaces the references in all strings of a value.
     pub fn substitute_all(&self, value: &mut Value) -> Result<(), String> {
         match value {
-            Value::String(text) => *text = self.substitute(text)?,
+            Value::String(text) => *text = self.substitute("", text)?,
             Value::Array(all) => all.iter_mut().try_for_each(|v| self.substitute_all(v))?,
             Value::Object(all) => all.values_mut().try_for_each(|v| self.substitute_all(v))?,
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
@@ -113,9 +109,10 @@ impl Secrets {
 
     /// Hides the secrets in the error of a job.
     pub fn redact_error(&self, error: flow_state::Error) -> flow_state::Error {
-        use flow_state::Error::{Failed, Interrupted, Row};
+        use flow_state::Error::{Denied, Failed, Interrupted, Row};
         match error {
             Failed(cause) => Failed(self.redact(&cause)),
+            Denied(cause) => Denied(self.redact(&cause)),
             Interrupted(cause) => Interrupted(self.redact(&cause)),
             Row(row, cause) => Row(row, self.redact(&cause)),
             other => other,
@@ -133,10 +130,10 @@ mod tests {
         let text = "\u{feff}# note\r\nexport A=\"${{ secrets.B }}\"\r\nB = x://u:p%40ss@h\r\n";
         std::fs::write(&file, text).unwrap();
         let secrets = Secrets::load(["A", "B"], Some(file.path())).unwrap();
-        let both = secrets.substitute("${{secrets.A}} ${{ secrets.B }}");
+        let both = secrets.substitute("", "${{secrets.A}} ${{ secrets.B }}");
         assert_eq!(both.unwrap(), "${{ secrets.B }} x://u:p%40ss@h");
         assert_eq!(secrets.redact("x://u:p%40ss@h or p@ss"), "*** or ***");
-        assert!(secrets.substitute("${{ secrets.PATH }}").is_err());
+        assert!(secrets.substitute("", "${{ secrets.PATH }}").is_err());
         assert!(Secrets::load(["PATH"], Some(file.path())).is_err());
     }
 }

@@ -2,6 +2,7 @@
 //! runtime.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -10,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
-use crate::source_host::{Attachment, Host};
+use crate::source_host::{Host, Writes};
 use crate::{Context, Endpoint, Record, Result};
 
 /// The records that wait for a transaction. A source that is further ahead waits.
@@ -32,7 +33,13 @@ pub fn position<T: DeserializeOwned>(positions: &Positions, name: &str) -> Resul
 pub trait Source: Endpoint {
     /// Connects, and sends what follows `positions` until the input ends or an error occurs. It may
     /// be cancelled at any point.
-    async fn read(&self, context: &Context, positions: Positions, output: &Output) -> Result<()>;
+    async fn read(
+        &self,
+        host: &dyn Host,
+        context: &Context,
+        positions: Positions,
+        output: &Output,
+    ) -> Result<()>;
 
     /// Whether the source also writes topics whose names are that of its topic, a dot and a table.
     fn has_topic_per_table(&self) -> bool {
@@ -42,17 +49,6 @@ pub trait Source: Endpoint {
     /// Whether its topics hold the rows of tables. It then [prepares](Host::keep) each of them.
     fn captures_tables(&self) -> bool {
         false
-    }
-
-    /// Reads as [`Self::read`] does, with the services of a job. The runtime calls this method.
-    async fn read_in(
-        &self,
-        _host: &dyn Host,
-        context: &Context,
-        positions: Positions,
-        output: &Output,
-    ) -> Result<()> {
-        self.read(context, positions, output).await
     }
 
     /// Whether the sender of a bad record is told so, in which case that record does not stop the
@@ -91,9 +87,14 @@ pub struct Chunk {
     pub is_partial: bool,
     /// What to do after the commit.
     pub acknowledge: Option<Acknowledgement>,
+    /// The topic of each record, or nothing if all go to `meta.topic`.
+    pub topics: Vec<Rc<str>>,
+    /// The changed state.
+    pub writes: Writes,
 }
 
 impl Chunk {
+    /// A chunk of good records.
     pub fn new(origin: impl Into<String>, records: Vec<Record>) -> Self {
         Self {
             origin: origin.into(),
@@ -112,12 +113,14 @@ impl Chunk {
         chunk
     }
 
+    /// Adds a changed position.
     pub fn at(mut self, name: impl Into<String>, position: impl Serialize) -> Self {
         let value = serde_json::to_value(position).expect("positions have string keys only");
         self.positions.push((name.into(), Some(value)));
         self
     }
 
+    /// Sets what to do after the commit.
     pub fn then(mut self, acknowledge: impl FnOnce(Option<String>) + 'static) -> Self {
         self.acknowledge = Some(Box::new(acknowledge));
         self
@@ -135,7 +138,7 @@ pub struct Progress {
 
 /// The source's end of the queue.
 pub struct Output {
-    chunks: mpsc::UnboundedSender<((Chunk, Attachment), OwnedSemaphorePermit)>,
+    chunks: mpsc::UnboundedSender<(Chunk, OwnedSemaphorePermit)>,
     room: Arc<Semaphore>,
     progress: watch::Sender<Progress>,
     is_in_snapshot: watch::Sender<bool>,
@@ -143,7 +146,7 @@ pub struct Output {
 
 /// The runtime's end of the queue.
 pub struct Input {
-    chunks: mpsc::UnboundedReceiver<((Chunk, Attachment), OwnedSemaphorePermit)>,
+    chunks: mpsc::UnboundedReceiver<(Chunk, OwnedSemaphorePermit)>,
     room: Arc<Semaphore>,
     /// What the source last reported.
     pub progress: watch::Receiver<Progress>,
@@ -171,21 +174,16 @@ pub fn queue() -> (Output, Input) {
 impl Output {
     /// Waits for room in the queue.
     pub async fn send(&self, chunk: Chunk) {
-        self.send_attached(chunk, Attachment::default()).await;
-    }
-
-    /// Sends a chunk with its topics and its state.
-    pub async fn send_attached(&self, chunk: Chunk, attachment: Attachment) {
         let bad = chunk.bad.iter().map(|(record, _)| record);
         let bytes: usize = chunk.records.iter().chain(bad).map(Record::bytes).sum();
-        let bytes =
-            (bytes + attachment.writes.bytes).clamp(CHUNK_BYTES_MIN, QUEUE_BYTES_MAX) as u32;
+        let bytes = (bytes + chunk.writes.bytes).clamp(CHUNK_BYTES_MIN, QUEUE_BYTES_MAX) as u32;
         let room = Arc::clone(&self.room).acquire_many_owned(bytes).await;
         let room = room.expect("the semaphore is never closed");
         // The runtime drops its end only when it cancels the source.
-        let _ = self.chunks.send(((chunk, attachment), room));
+        let _ = self.chunks.send((chunk, room));
     }
 
+    /// Reports that the source is connected.
     pub fn set_connected(&self) {
         self.progress.send_modify(|state| state.is_connected = true);
     }
@@ -195,6 +193,7 @@ impl Output {
         self.is_in_snapshot.send_replace(is_in_snapshot);
     }
 
+    /// Reports how much the source has yet to read.
     pub fn set_lag(&self, lag: u64) {
         self.progress.send_modify(|state| state.lag = lag);
     }
@@ -203,11 +202,6 @@ impl Output {
 impl Input {
     /// Waits for a chunk; none once the source has ended. Cancel safe.
     pub async fn next(&mut self) -> Option<Chunk> {
-        self.next_attached().await.map(|(chunk, _)| chunk)
-    }
-
-    /// Waits for a chunk and its attachment. Cancel safe.
-    pub async fn next_attached(&mut self) -> Option<(Chunk, Attachment)> {
         self.chunks.recv().await.map(|(chunk, _)| chunk)
     }
 
@@ -221,13 +215,8 @@ impl Input {
         self.room.available_permits() < QUEUE_BYTES_MAX / 2
     }
 
-    /// The chunks that wait.
+    /// Returns the chunks that wait.
     pub fn drain(&mut self) -> impl Iterator<Item = Chunk> {
-        self.drain_attached().map(|(chunk, _)| chunk)
-    }
-
-    /// Returns the chunks that wait, with their attachments.
-    pub fn drain_attached(&mut self) -> impl Iterator<Item = (Chunk, Attachment)> {
         std::iter::from_fn(|| self.chunks.try_recv().ok()).map(|(chunk, _)| chunk)
     }
 }

@@ -1,7 +1,5 @@
 //! What the runtime offers to a source that stores more than positions, or writes several topics.
 
-use std::rc::Rc;
-
 use async_trait::async_trait;
 use flow_state::Checkpoints;
 
@@ -113,13 +111,4 @@ impl Writes {
         self.bytes += later.bytes;
         self.on_stored = later.on_stored.or(self.on_stored.take());
     }
-}
-
-/// What is committed with a chunk, besides its own members.
-#[derive(Default)]
-pub struct Attachment {
-    /// The topic of each record, or nothing if all go to `meta.topic`.
-    pub topics: Vec<Rc<str>>,
-    /// The changed state.
-    pub writes: Writes,
 }

@@ -73,7 +73,7 @@ impl TableSink {
             } else {
                 ""
             };
-            let value = secrets.map_or_else(|| Ok(text.clone()), |it| it.substitute(text))?;
+            let value = secrets.map_or_else(|| Ok(text.clone()), |it| it.substitute("", text))?;
             Ok((format!("{prefix}{key}"), value))
         });
         properties.collect()

@@ -29,7 +29,7 @@ use flow_udf::{Fault, Guest, JavaScript, Language, Module, Program, Python, Shar
 pub use functions::{Declarations, Functions};
 pub use http_client::{HttpClient, HttpResponse};
 pub use model::Dataflow;
-pub use plan::{is_state_topic, state_topic_prefix};
+pub use plan::is_state_topic;
 use runtime::http::Http;
 pub use schedule::Schedule;
 

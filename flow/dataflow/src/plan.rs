@@ -12,12 +12,6 @@ use crate::schema::Type;
 /// How long a partition that is caught up and silent holds back the windows of its service.
 const PARTITION_IDLE_TIMEOUT: &str = "1 s";
 
-/// The start of the names of the topics from which queries read the states of a job in the
-/// default pool. What follows has no `-`.
-pub fn state_topic_prefix(job: &str) -> String {
-    format!("_flow-{job}-state.")
-}
-
 /// Whether queries read some job's state from this topic.
 pub fn is_state_topic(topic: &str) -> bool {
     let parts = topic.rsplit_once("-state.");
@@ -224,13 +218,9 @@ impl Dataflow {
         self.states.iter().enumerate().map(readers).collect()
     }
 
-    /// The plan of the job with this name. Its Kafka tables still need their servers.
-    pub fn plan(&self, job: &str) -> Plan {
-        self.plan_with(&state_topic_prefix(job))
-    }
-
-    /// As [`Self::plan`], for a job whose state topics start with this prefix.
-    pub fn plan_with(&self, state_prefix: &str) -> Plan {
+    /// The plan of a job whose state topics start with this prefix. Its Kafka tables still need
+    /// their servers.
+    pub fn plan(&self, state_prefix: &str) -> Plan {
         let mut plan = Plan::new(Settings::new(Zone::UTC));
         let mut add = |operator, inputs| {
             plan.nodes.push(Node {

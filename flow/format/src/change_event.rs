@@ -12,16 +12,12 @@ use serde_json::value::RawValue;
 use crate::json::parse_record;
 use crate::{Fault, RecordError, connect};
 
-const TRUNCATION: &str = "the source table was truncated or read again";
-
 /// Returns the error of a decoder at a `TRUNCATE`. It is no bad record, so nothing skips it.
 pub(crate) fn truncation() -> RecordError {
-    RecordError::of(Fault::Setup, TRUNCATION)
-}
-
-/// Whether a decoder has met a `TRUNCATE`.
-pub fn is_truncation(error: &RecordError) -> bool {
-    error.cause == TRUNCATION
+    RecordError::of(
+        Fault::Truncation,
+        "the source table was truncated or read again",
+    )
 }
 
 /// Returns the JSON of a record without Kafka Connect's wrapper.

@@ -56,10 +56,14 @@ pub const FORMATS: &[&str] = &[
 pub enum Fault {
     /// The record. Only such an error lets a job skip it.
     Record,
+    /// A tombstone that names no row. It is always skipped.
+    Tombstone,
     /// The registry is unavailable, so a later attempt may succeed.
     Outage,
     /// The options, the credentials or the rules of the registry.
     Setup,
+    /// Nothing: a change event says that its table was truncated.
+    Truncation,
 }
 
 /// Why a record cannot be read or written.

@@ -23,15 +23,6 @@ impl Timestamp {
         Self { millis, nanos: 0 }
     }
 
-    /// Creates a timestamp from calendar fields.
-    pub fn from_civil(civil: NaiveDateTime) -> Self {
-        let utc = civil.and_utc();
-        Self {
-            millis: utc.timestamp_millis(),
-            nanos: utc.timestamp_subsec_nanos() % 1_000_000,
-        }
-    }
-
     /// Calendar fields, clamped to some 250,000 years around 1970.
     pub fn civil(self) -> NaiveDateTime {
         const SECONDS_MAX: i64 = 8_000_000_000_000;

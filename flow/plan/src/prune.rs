@@ -29,13 +29,6 @@ fn inputs_of(calls: &[Aggregate]) -> impl Iterator<Item = usize> {
 }
 
 impl Plan {
-    /// Merges windows where possible.
-    /// Drops unreachable nodes, unused columns, and old rows that only an upsert sink would see.
-    pub fn prune(&mut self) {
-        self.prune_for_state(false);
-        self.mark_update_before();
-    }
-
     /// Returns, for each stateful node, what it stores of the columns of all its inputs.
     pub(crate) fn prune_for_state(&mut self, may_slide: bool) -> BTreeMap<usize, Vec<Need>> {
         self.drop_unreachable();

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use flow_model::{Field, SourceType, Value};
 use futures::stream::BoxStream;
-use futures::{StreamExt, TryStreamExt};
 
 use crate::error::code;
 use crate::system::SystemTable;
@@ -118,11 +117,7 @@ pub trait Table: Send + Sync {
         false
     }
     /// Its current rows, read no faster than they are consumed.
-    fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, Result<Rows>>;
-    /// As [`Self::scan`], but a table that can decode into columns does so.
-    fn scan_chunks(self: Arc<Self>, scan: Scan) -> BoxStream<'static, Result<Chunk>> {
-        self.scan(scan).map_ok(Chunk::Rows).boxed()
-    }
+    fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, Result<Chunk>>;
 }
 
 /// What a query needs of a table. The table may return more.
@@ -136,15 +131,6 @@ pub struct Scan {
     pub filter: Option<RowFilter>,
     /// Set if only the first of the rows that pass the filter are needed.
     pub top: Option<Top>,
-    pub conditions: Vec<(usize, Condition)>,
-}
-
-/// A part of a [`Predicate`] that holds for all needed rows, in the form of release 0.3.0.
-#[derive(Clone, Debug)]
-pub enum Condition {
-    OneOf(Vec<Value>),
-    AtLeast(Value),
-    AtMost(Value),
 }
 
 /// The first rows in the order of a column, with all that tie with the last of them.
@@ -159,13 +145,6 @@ pub struct Top {
 }
 
 impl Scan {
-    pub(crate) fn conditions_on(&self, column: usize) -> impl Iterator<Item = &Condition> {
-        self.conditions
-            .iter()
-            .filter(move |(on, _)| *on == column)
-            .map(|(_, condition)| condition)
-    }
-
     /// The only values of a column that are needed, if the query lists them.
     pub fn values(&self, column: usize) -> Option<&[Value]> {
         self.predicate.values(column)

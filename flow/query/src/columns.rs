@@ -25,20 +25,6 @@ pub enum Chunk {
 }
 
 impl Chunk {
-    /// Returns its rows, in which a field without a column is NULL.
-    pub fn into_rows(self) -> Rows {
-        match self {
-            Self::Rows(rows) => rows,
-            Self::Columns(count, all) => {
-                let values = |row| {
-                    all.iter()
-                        .map(move |it| it.as_ref().map_or(Value::Null, |it| it.value(row)))
-                };
-                (0..count).map(|row| values(row).collect()).collect()
-            }
-        }
-    }
-
     pub(crate) fn project(self, fields: &[Field], columns: &[usize]) -> Result<RecordBatch> {
         match self {
             Self::Rows(rows) => project(fields, columns, &rows),

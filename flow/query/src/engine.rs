@@ -137,18 +137,8 @@ impl Engine {
         }
     }
 
-    /// Runs one statement up to its first rows. Dropping the stream cancels it.
-    pub async fn query(&self, sql: &str) -> Result<SendableRecordBatchStream> {
-        self.query_in(sql, Zone::UTC).await
-    }
-
-    /// Runs a query in a time zone.
-    pub async fn query_in(&self, sql: &str, zone: Zone) -> Result<SendableRecordBatchStream> {
-        self.query_as(sql, zone, ResultTypes::Portable).await.1
-    }
-
     /// Runs a query whose result gets printed, and returns the catalog's notices about its tables.
-    pub async fn query_with_notices(
+    pub async fn query(
         &self,
         sql: &str,
         zone: Zone,

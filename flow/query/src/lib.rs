@@ -35,7 +35,7 @@ mod walk;
 
 pub use access::Access;
 pub use accounts::{Account, Authenticator, LoginError};
-pub use catalog::{Catalog, Condition, Rows, Scan, Table, TableName, Top};
+pub use catalog::{Catalog, Rows, Scan, Table, TableName, Top};
 pub use columns::{batch, description, text_batch};
 pub use datafusion::arrow::record_batch::RecordBatch;
 pub use dialect::Postgres;

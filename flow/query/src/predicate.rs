@@ -5,8 +5,6 @@ use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use datafusion::scalar::ScalarValue;
 use flow_model::{Timestamp, Value};
 
-use crate::Condition;
-
 /// Holds for every row that a query needs, and maybe for others. Values have the types of their
 /// columns.
 #[derive(Clone, Debug)]
@@ -90,17 +88,6 @@ impl Predicate {
             ])
         };
         Some(Self::Any(intervals.map(between).collect()))
-    }
-
-    /// The comparisons that hold for all needed rows, each with its column.
-    pub(crate) fn conditions(&self) -> Vec<(usize, Condition)> {
-        match self {
-            Self::OneOf(column, values) => vec![(*column, Condition::OneOf(values.clone()))],
-            Self::AtLeast(column, value) => vec![(*column, Condition::AtLeast(value.clone()))],
-            Self::AtMost(column, value) => vec![(*column, Condition::AtMost(value.clone()))],
-            Self::All(parts) => parts.iter().flat_map(Self::conditions).collect(),
-            Self::Any(_) => Vec::new(),
-        }
     }
 
     /// The only values that it allows in a column, if it lists them.

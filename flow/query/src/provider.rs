@@ -162,7 +162,7 @@ impl Provider {
         let predicate = Predicate::All(filters.iter().map(implied).collect());
         Ok(Scan {
             columns: Vec::from_iter(used),
-            conditions: predicate.conditions(),
+
             predicate,
             filter,
             top,
@@ -234,7 +234,7 @@ impl PartitionStream for Reader {
 
     fn execute(&self, _context: Arc<TaskContext>) -> SendableRecordBatchStream {
         let (table, columns) = (Arc::clone(&self.table), self.columns.clone());
-        let chunks = Arc::clone(&table).scan_chunks(self.scan.clone());
+        let chunks = Arc::clone(&table).scan(self.scan.clone());
         let schema = Arc::clone(&self.schema);
         let fields = source_columns::stored_fields(&*table);
         let batches = chunks.map(move |chunk| {

@@ -20,9 +20,7 @@ use crate::error::code;
 use crate::key_catalogs::call_of;
 use crate::result_names::{items, shown};
 use crate::walk::{visit_expressions, visit_expressions_mut};
-use crate::{
-    Catalog, Engine, Error, Result, Rows, Scan, Table, dialect, record_columns, syntax, system,
-};
+use crate::{Catalog, Engine, Error, Result, Scan, Table, dialect, record_columns, syntax, system};
 
 /// How many views may be on top of each other.
 const DEPTH_MAX: usize = 16;
@@ -31,6 +29,7 @@ const OPERATORS_MAX: usize = 2000;
 
 /// A stored query.
 pub struct View {
+    /// Its text.
     pub query: String,
     /// Its columns when it was created.
     pub fields: Vec<Field>,
@@ -42,6 +41,7 @@ pub struct View {
 
 /// A view that is about to be stored.
 pub struct PlannedView {
+    /// What is stored.
     pub view: View,
     /// The schema and the name of each table that it reads.
     pub inputs: Vec<(String, String)>,
@@ -50,14 +50,18 @@ pub struct PlannedView {
 /// Which statement has defined a table by a query.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ViewKind {
+    /// `CREATE VIEW`.
     Plain,
+    /// `CREATE MATERIALIZED VIEW`.
     Materialized,
+    /// `CREATE TABLE … AS`.
     Table,
 }
 
 /// How a table is defined by a query.
 #[derive(Clone)]
 pub struct ViewText {
+    /// The kind of its statement.
     pub kind: ViewKind,
     /// The whole statement and its query, if the user may see them.
     pub text: Option<(String, String)>,
@@ -72,7 +76,7 @@ impl Table for View {
         Some(self)
     }
 
-    fn scan(self: Arc<Self>, _: Scan) -> BoxStream<'static, Result<Rows>> {
+    fn scan(self: Arc<Self>, _: Scan) -> BoxStream<'static, Result<crate::Chunk>> {
         unreachable!("its query is planned in its place")
     }
 }

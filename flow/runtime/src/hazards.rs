@@ -532,7 +532,7 @@ impl Origin {
 /// Returns the source types that the records of a captured table name.
 async fn sample(home: &Cluster, topic: &str) -> Result<BTreeMap<String, String>> {
     let (records, sample) = (Records::new(Arc::clone(&home.client), 0), Mutex::default());
-    Sample::update(&sample, &records, topic, SAMPLE_RECORDS).await?;
+    Sample::update(&sample, &records, topic, SAMPLE_RECORDS, None).await?;
     let infer = || TopicDefinition::infer(topic, &sample, &home.config, None);
     Ok(tokio::task::block_in_place(infer)?.source_types)
 }

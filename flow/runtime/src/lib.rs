@@ -13,6 +13,7 @@ pub mod handover;
 mod hazards;
 pub mod job;
 pub mod log;
+pub mod old_data;
 mod replicas;
 pub mod result_topics;
 pub mod retention;

@@ -201,7 +201,7 @@ pub(crate) async fn open(
         };
         let created = match CreatedTopic::create(client, cluster, table, &wanted).await {
             // A hosted cluster may not allow these limits. The job's status then has a warning.
-            Err(Error::Failed(_)) if limits.is_some() => {
+            Err(Error::Failed(_) | Error::Denied(_)) if limits.is_some() => {
                 let configs = kafka::configs_for(table)?;
                 CreatedTopic::create(client, cluster, table, &NewTopic { configs, ..wanted })
                     .await?

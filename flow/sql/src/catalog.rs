@@ -114,18 +114,15 @@ pub(crate) fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
-/// The statement that declares a table whose metadata columns are all virtual. `watermark` is a
-/// column and a delay in seconds.
-pub fn declaration(table: &Table, watermark: Option<(&str, u32)>) -> String {
-    let clause = watermark.map(|(column, seconds)| {
-        let column = quoted(column);
-        format!("WATERMARK FOR {column} AS {column} - INTERVAL '{seconds}' SECOND")
-    });
-    declaration_with(table, clause)
+/// The clause that lets the watermark follow a column with a delay.
+pub fn watermark_clause(column: &str, seconds: u32) -> String {
+    let column = quoted(column);
+    format!("WATERMARK FOR {column} AS {column} - INTERVAL '{seconds}' SECOND")
 }
 
-/// As [`declaration`], with any `WATERMARK FOR` clause.
-pub fn declaration_with(table: &Table, watermark: Option<String>) -> String {
+/// The statement that declares a table whose metadata columns are all virtual. `watermark` is its
+/// `WATERMARK FOR` clause.
+pub fn declaration(table: &Table, watermark: Option<String>) -> String {
     let mut elements = Vec::new();
     for column in &table.columns {
         let metadata = column.metadata.as_deref().map(literal);

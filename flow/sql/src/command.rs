@@ -31,64 +31,86 @@ pub enum Command {
 /// What a statement calls a relation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum TableKind {
+    /// `TABLE`.
     Table,
+    /// `VIEW`.
     View,
+    /// `MATERIALIZED VIEW`.
     MaterializedView,
 }
 
 /// Further columns of a table.
 pub struct NewColumns {
+    /// The table's name.
     pub table: String,
+    /// `IF EXISTS`.
     pub if_exists: bool,
+    /// The columns to add.
     pub columns: Vec<NewColumn>,
 }
 
 /// One action of `ALTER TABLE`.
 #[derive(Clone)]
 pub struct NewColumn {
+    /// Its name and type.
     pub field: Field,
     /// Its length or scale, in the form in which it is stored.
     pub source_type: Option<String>,
+    /// `IF NOT EXISTS`.
     pub if_missing: bool,
 }
 
 /// A query that the cluster stores under a name.
 pub struct NewView {
+    /// Its name.
     pub name: String,
     /// The names that the statement gives to the first columns.
     pub columns: Vec<String>,
+    /// The text of its query.
     pub query: String,
+    /// Whether the query has any table.
     pub reads_tables: bool,
     /// The time zone of its literals.
     pub zone: Zone,
+    /// `IF NOT EXISTS`.
     pub if_missing: bool,
+    /// `OR REPLACE`.
     pub replaces: bool,
 }
 
 /// A job that keeps one table up to date.
 pub struct NewJob {
+    /// The table's name.
     pub table: String,
     /// The statement, after those of the session that it needs.
     pub script: String,
+    /// `IF NOT EXISTS`.
     pub if_missing: bool,
+    /// `OR REPLACE`.
     pub replaces: bool,
+    /// Whether the statement says `MATERIALIZED VIEW`.
     pub is_view: bool,
 }
 
 /// A table on a new topic.
 pub struct NewTable {
+    /// Its columns and options.
     pub table: Table,
     /// The `WATERMARK FOR` clause, as it is written.
     pub watermark: Option<String>,
+    /// The number of partitions, if the statement gives one.
     pub partitions: Option<i32>,
     /// The columns' lengths and scales, in the form in which they are stored.
     pub source_types: BTreeMap<String, String>,
+    /// `IF NOT EXISTS`.
     pub if_missing: bool,
 }
 
 /// Constant rows for one table.
 pub struct NewRows {
+    /// The job that writes them.
     pub plan: Box<Plan>,
+    /// Their number.
     pub count: usize,
     /// Whether the session or a hint, and not the cluster alone, has given the table its options.
     pub is_declared: bool,
@@ -98,11 +120,15 @@ pub struct NewRows {
 pub struct DroppedTable {
     /// `topics`, or the name of a job.
     pub schema: Option<String>,
+    /// Its name.
     pub name: String,
+    /// `IF EXISTS`.
     pub if_exists: bool,
+    /// `CASCADE`.
     pub cascades: bool,
     /// The plain views that are dropped with it even without `CASCADE`.
     pub own_views: Vec<String>,
+    /// What the statement calls it.
     pub kind: TableKind,
 }
 

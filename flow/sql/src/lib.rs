@@ -14,12 +14,9 @@ mod session;
 use std::sync::Arc;
 
 pub use catalog::{
-    Access, COLUMN_COMMENT, Catalog, DERIVED_KEY, KEY_COLUMN, OWNS_TOPIC, REPLACES_TABLE,
-    ROW_PER_RECORD, column_of_field, declaration, field_of_column,
-};
-pub use catalog::{
-    DEFAULT_SCHEMA, MARKS_CHANGES, TYPED_SCHEMA, UNTYPED_FIELDS, declaration_with, record_columns,
-    view_declaration,
+    Access, COLUMN_COMMENT, Catalog, DEFAULT_SCHEMA, DERIVED_KEY, KEY_COLUMN, MARKS_CHANGES,
+    OWNS_TOPIC, REPLACES_TABLE, ROW_PER_RECORD, TYPED_SCHEMA, UNTYPED_FIELDS, column_of_field,
+    declaration, field_of_column, record_columns, view_declaration, watermark_clause,
 };
 pub use command::{
     Command, DroppedTable, NewColumn, NewColumns, NewJob, NewRows, NewTable, NewView, TableKind,
@@ -46,15 +43,33 @@ pub struct SqlError {
     pub position: Position,
     /// What it is.
     pub message: String,
+    kind: ErrorKind,
+}
+
+/// The errors after which the planner tries something else.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ErrorKind {
+    /// A name means nothing, several things, or a column that is not grouped.
+    Name,
+    /// An endless input would have to be sorted.
+    UnboundedSort,
+    Other,
+}
+
+impl ErrorKind {
+    fn at(self, position: Position, message: impl Into<String>) -> SqlError {
+        SqlError {
+            position,
+            message: message.into(),
+            kind: self,
+        }
+    }
 }
 
 type Result<T = (), E = SqlError> = std::result::Result<T, E>;
 
 fn fail<T>(position: Position, message: impl Into<String>) -> Result<T> {
-    Err(SqlError {
-        position,
-        message: message.into(),
-    })
+    Err(ErrorKind::Other.at(position, message))
 }
 
 /// Adds a position in the script to an error.
@@ -128,7 +143,7 @@ pub trait Connectors {
 
     /// Whether a sink keeps its rows, as opposed to printing or discarding them.
     fn stores_rows(&self, sink: &Table) -> bool {
-        flow_plan::stores_rows_by_default(sink)
+        !matches!(sink.options.get("connector"), Some("print" | "blackhole"))
     }
 
     /// Whether reading `source` ends with the rows that exist at the start, and `sink` adds to
@@ -175,22 +190,6 @@ pub trait Functions {
     }
 }
 
-/// Plans all statements as one job, with `zone` as the default session zone. For each statement
-/// that fails, returns its first error and all its unsupported functions.
-pub fn plan(script: &str, zone: Zone, connectors: &dyn Connectors) -> Result<Plan, Vec<SqlError>> {
-    plan_with_functions(script, zone, connectors, None)
-}
-
-/// Plans a script like [`plan`]. With `functions`, the script may declare some.
-pub fn plan_with_functions(
-    script: &str,
-    zone: Zone,
-    connectors: &dyn Connectors,
-    functions: Option<&dyn Functions>,
-) -> Result<Plan, Vec<SqlError>> {
-    plan_in_cluster(script, zone, connectors, functions, None)
-}
-
 /// What a script needs to use the tables of a cluster.
 pub struct InCluster<'a> {
     /// The catalog of the tables that the script does not declare.
@@ -200,9 +199,10 @@ pub struct InCluster<'a> {
     pub result_table: Option<&'a str>,
 }
 
-/// Plans a script like [`plan_with_functions`]. With `cluster`, the script may use tables that it
-/// does not declare.
-pub fn plan_in_cluster(
+/// Plans all statements as one job, with `zone` as the default session zone. For each statement
+/// that fails, returns its first error and all its unsupported functions. With `functions`, the
+/// script may declare some. With `cluster`, it may use tables that it does not declare.
+pub fn plan(
     script: &str,
     zone: Zone,
     connectors: &dyn Connectors,
@@ -313,18 +313,10 @@ pub fn outline(script: &str) -> Outline {
     outline
 }
 
-/// The text of each statement. `EXECUTE STATEMENT SET BEGIN … END` is one.
-pub fn split(script: &str) -> Result<Vec<String>> {
-    Ok(split_with_positions(script)?
-        .into_iter()
-        .map(|(_, text)| text)
-        .collect())
-}
-
 /// Whether text that follows would start a new statement.
 pub fn is_complete(script: &str) -> bool {
     split(&format!("{script}\nnext"))
-        .is_ok_and(|texts| texts.last().is_some_and(|last| last == "next"))
+        .is_ok_and(|texts| texts.last().is_some_and(|(_, last)| last == "next"))
 }
 
 /// A field of the type that `text` names, such as `ARRAY<INT> NOT NULL`.
@@ -336,8 +328,8 @@ pub fn field(name: &str, text: &str) -> Result<Field> {
         .field(name.to_owned()))
 }
 
-/// As [`split`], with the position at which each statement starts.
-pub fn split_with_positions(script: &str) -> Result<Vec<(Position, String)>> {
+/// The position and the text of each statement. `EXECUTE STATEMENT SET BEGIN … END` is one.
+pub fn split(script: &str) -> Result<Vec<(Position, String)>> {
     let lines = Lines::new(script);
     let (mut texts, mut set_start) = (Vec::new(), None);
     for parser in parse::statements(script)? {

@@ -279,7 +279,7 @@ impl<'a> Session<'a> {
             false => self
                 .planner
                 .undeclared(&name, Access::Read)?
-                .and_then(|it| crate::split(&it).ok()?.pop()),
+                .and_then(|it| Some(crate::split(&it).ok()?.pop()?.1)),
         };
         match text {
             Some(text) => Ok(Outcome::Definition(text)),

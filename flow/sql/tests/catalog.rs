@@ -41,7 +41,7 @@ fn plan(script: &str) -> Result<Plan, Vec<flow_sql::SqlError>> {
         catalog: Arc::new(Cluster),
         result_table: None,
     };
-    flow_sql::plan_in_cluster(script, Zone::UTC, &Cluster, None, Some(cluster))
+    flow_sql::plan(script, Zone::UTC, &Cluster, None, Some(cluster))
 }
 
 #[test]

@@ -38,8 +38,14 @@ impl flow_sql::Functions for Any {
 /// The script starts on line 2.
 fn plan(script: &str) -> Result<Plan, Vec<String>> {
     let table = "\u{feff}CREATE TABLE t (k INT PRIMARY KEY NOT ENFORCED, v INT, ts TIMESTAMP(3), WATERMARK FOR ts AS ts);\r\n";
-    flow_sql::plan_with_functions(&format!("{table}{script}"), Zone::UTC, &Any, Some(&Any))
-        .map_err(|errors| errors.iter().map(ToString::to_string).collect())
+    flow_sql::plan(
+        &format!("{table}{script}"),
+        Zone::UTC,
+        &Any,
+        Some(&Any),
+        None,
+    )
+    .map_err(|errors| errors.iter().map(ToString::to_string).collect())
 }
 
 #[test]
@@ -295,7 +301,7 @@ fn nothing_supported_is_reported_beside_a_syntax_error() {
         .unwrap()
         .map(|entry| entry.unwrap().path());
     for case in paths.filter(|path| path.extension().unwrap() == "sql") {
-        for statement in flow_sql::split(&std::fs::read_to_string(case).unwrap()).unwrap() {
+        for (_, statement) in flow_sql::split(&std::fs::read_to_string(case).unwrap()).unwrap() {
             let errors = plan(&format!("oops {statement}")).unwrap_err();
             assert!(
                 errors.iter().all(|error| !error.contains("not supported")),
@@ -318,7 +324,12 @@ fn case_comments_and_line_ends_do_not_change_a_plan() {
 fn a_statement_set_is_split_off_whole() {
     let set = "EXECUTE STATEMENT SET BEGIN\nINSERT INTO a SELECT 1;\nINSERT INTO b SELECT 2;\nEND";
     assert_eq!(
-        flow_sql::split(&format!("SET 'é' = ';'; {set};")).unwrap(),
+        Vec::from_iter(
+            flow_sql::split(&format!("SET 'é' = ';'; {set};"))
+                .unwrap()
+                .into_iter()
+                .map(|it| it.1)
+        ),
         ["SET 'é' = ';'", set]
     );
 }

@@ -37,6 +37,7 @@ pub struct Cluster {
     /// The cluster id and the brokers' ids and addresses. The id alone is not unique: compose files
     /// copy it from one another.
     identity: (Option<String>, Vec<(i32, String, i32)>),
+    /// How it is reached.
     pub config: ClusterConfig,
 }
 

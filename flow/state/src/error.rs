@@ -14,6 +14,9 @@ pub enum Error {
     /// Trying again would fail in the same way.
     #[error("{0}")]
     Failed(String),
+    /// As `Failed`, because a right is missing.
+    #[error("{0}")]
+    Denied(String),
     /// The engine rejected the row at this index of a chunk. Its source adds where the row came
     /// from.
     #[error("{1}")]
@@ -43,6 +46,7 @@ impl Error {
     pub fn in_table(self, table: &str) -> Self {
         match self {
             Self::Failed(message) => Self::Failed(format!("table `{table}`: {message}")),
+            Self::Denied(message) => Self::Denied(format!("table `{table}`: {message}")),
             other => other,
         }
     }
@@ -59,12 +63,27 @@ impl From<String> for Error {
     }
 }
 
+fn is_denial(error: &ClientError) -> bool {
+    use thalweg_model::ErrorCode as Code;
+    matches!(
+        error.code(),
+        Some(
+            Code::TopicAuthorizationFailed
+                | Code::GroupAuthorizationFailed
+                | Code::ClusterAuthorizationFailed
+                | Code::TransactionalIdAuthorizationFailed
+        )
+    )
+}
+
 impl From<ClientError> for Error {
     fn from(error: ClientError) -> Self {
         if error.is_transient()
             || matches!(error, ClientError::Connect { .. } | ClientError::Token(_))
         {
             Self::Interrupted(error.to_string())
+        } else if is_denial(&error) {
+            Self::Denied(error.to_string())
         } else {
             Self::Failed(error.to_string())
         }
@@ -104,7 +123,9 @@ impl From<flow_format::RecordError> for Error {
     fn from(error: flow_format::RecordError) -> Self {
         match error.fault {
             Fault::Outage => Self::Interrupted(error.to_string()),
-            Fault::Record | Fault::Setup => Self::Failed(error.to_string()),
+            Fault::Record | Fault::Tombstone | Fault::Setup | Fault::Truncation => {
+                Self::Failed(error.to_string())
+            }
         }
     }
 }

@@ -122,6 +122,7 @@ impl LocalStore {
         self.directory.path.join(DAMAGED_FILE).exists()
     }
 
+    /// The place in the changelog up to which it has the entries, if it has any.
     pub fn position(&self) -> Option<Position> {
         position(&self.db)
     }

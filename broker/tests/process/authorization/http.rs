@@ -686,3 +686,16 @@ fn topic_acl_filter_matches_literal_prefixed_and_wildcard_patterns() {
     let principals: Vec<_> = found.map(|it| it["principal"].as_str().unwrap()).collect();
     assert_eq!(principals, ["User:c", "User:b", "User:a"]);
 }
+
+#[test]
+fn a_script_that_an_old_worker_has_checked_is_not_deployed() {
+    let node = SecuredBroker::start(&[]);
+    super::worker::start(&node);
+    let call = |request: &str, body: &str| send(&node.broker, request, body, &["-u", "admin:pw"]);
+    let deploy = |sql: &str| call("PUT /api/v1/jobs/job", &json!({"sql": sql}).to_string());
+    deploy(super::worker::UNPLANNED).assert(502, "older than 0.6.0; stop it");
+    assert_eq!(call("GET /api/v1/jobs", "").ok()["total"], 0);
+
+    assert_eq!(deploy("SELECT 6").status, 204);
+    assert_eq!(call("GET /api/v1/jobs", "").ok()["total"], 1);
+}

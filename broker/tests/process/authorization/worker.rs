@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_client::sql::{
-    CatalogUse, Event, Listener, Problem, Request, TunnelError, UNKNOWN_REQUEST,
-};
-use thalweg_client::{Client, Security, parse_bootstrap};
+use serde_json::json;
+use thalweg_client::sql::{Event, Listener, Request, TunnelError};
+use thalweg_client::{Client, Pool, Security, parse_bootstrap};
 
 use super::SecuredBroker;
 
-/// The one script that it plans with topics as tables. For others it acts as release 0.3.0.
+/// The script to which it responds as release 0.4.0 does, which asks for no rights.
+pub(super) const UNPLANNED: &str = "SELECT 4";
+/// The one script that uses topics.
 const COPY: &str = "CREATE TABLE copy AS SELECT * FROM t";
 
 /// Accepts every script, and responds to a query with the topics that it may read. Ends with the
@@ -42,7 +43,7 @@ fn checked(zone: String) -> Event {
 
 async fn serve(client: Arc<Client>) -> Result<(), TunnelError> {
     let mut listener = loop {
-        match Listener::open(Arc::clone(&client)).await? {
+        match Listener::open(Arc::clone(&client), &Pool::default()).await? {
             Some(listener) => break listener,
             None => tokio::time::sleep(Duration::from_millis(50)).await,
         }
@@ -52,20 +53,27 @@ async fn serve(client: Arc<Client>) -> Result<(), TunnelError> {
             Request::Query { readable, .. } => {
                 Event::Rows(vec![readable.into_iter().map(Some).collect()])
             }
-            Request::Plan { sql, zone, .. } if sql == COPY => {
-                let catalog = CatalogUse {
-                    reads: ["t".to_owned()].into(),
-                    writes: ["copy".to_owned()].into(),
-                    ..CatalogUse::default()
-                };
-                tunnel.send(Event::Planned(catalog).line()).await?;
+            Request::Plan { sql, zone, .. } if sql == UNPLANNED => checked(zone),
+            // These are the lines of release 0.6.0.
+            Request::Plan { sql, zone, .. } => {
+                if sql == COPY {
+                    let needs = json!([[3, 2, "t"], [4, 2, "copy"], [5, 2, "copy"]]);
+                    let line = json!({"authorize": {"action": "DeployJob", "name": "job", "needs": needs}});
+                    tunnel.send(line.to_string().into_bytes()).await?;
+                    if tunnel.receive().await?.is_none() {
+                        continue;
+                    }
+                }
+                let script = json!({"file": "job.sql", "text": sql, "zone": zone, "bundle": {}});
+                let deployment = json!({"script": script, "revision": 1, "is_paused": false});
+                for line in [
+                    json!({"plan": {"steps": [], "requires": []}, "deployment": deployment}),
+                    json!({"planned": {"tables": {}, "reads": [], "writes": []}}),
+                ] {
+                    tunnel.send(line.to_string().into_bytes()).await?;
+                }
                 checked(zone)
             }
-            Request::Plan { .. } => Event::Error(Problem {
-                message: UNKNOWN_REQUEST.to_owned(),
-                position: None,
-            }),
-            Request::Check { zone, .. } => checked(zone),
         };
         tunnel.send(event.line()).await?;
         tunnel.close().await;

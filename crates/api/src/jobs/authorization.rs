@@ -1,10 +1,9 @@
 //! Authorizes the statements that change a cluster. Before each, the worker sends the ACLs that it
-//! needs, and waits for the verdict. `flow/worker/src/query/console/protocol.rs` defines the
-//! messages.
+//! needs, and waits for the verdict.
 
-use serde::Deserialize;
 use serde_json::json;
 use thalweg_client::Pool;
+use thalweg_client::sql::{Event, Statement, Verdict};
 use thalweg_model::acl::{Operation, PatternType, ResourceType};
 
 use super::pools::audited_name;
@@ -17,48 +16,26 @@ use crate::error::{ApiError, ApiResult};
 const AUDITED: [&str; 4] = ["DeployJob", "CreateTable", "AlterTable", "DropTable"];
 
 /// What a worker's request for authorization starts with.
-pub(super) const REQUEST_START: &[u8] = br#"{"authorize":"#;
-
-#[derive(Deserialize)]
-struct Message {
-    authorize: Statement,
-}
-
-/// A statement that waits for its authorization.
-#[derive(Deserialize)]
-pub(super) struct Statement {
-    action: String,
-    /// The name of its job or table.
-    name: String,
-    /// Kafka's codes for each operation and resource type, and the name of the resource.
-    needs: Vec<(i8, i8, String)>,
-}
+const REQUEST_START: &[u8] = br#"{"authorize":"#;
 
 fn unknown_statement() -> ApiError {
     ApiError::new(502, "upgrade the brokers to run this statement here")
 }
 
-impl Statement {
-    pub(super) fn parse(line: &[u8]) -> ApiResult<Self> {
-        let message = serde_json::from_slice::<Message>(line);
-        Ok(message.map_err(|_cause| unknown_statement())?.authorize)
+/// Fails unless the caller has all rights that the statement needs. `refusal` precedes the first
+/// that is missing.
+pub(super) fn require(caller: &Caller, statement: &Statement, refusal: &str) -> ApiResult<()> {
+    for (operation, kind, name) in &statement.needs {
+        let operation = Operation::numbered(*operation).ok_or_else(unknown_statement)?;
+        let kind = ResourceType::numbered(*kind).ok_or_else(unknown_statement)?;
+        require_right(caller, refusal, operation, (kind, name))?;
     }
-
-    /// Fails unless the caller has all rights that the statement needs. `refusal` precedes the
-    /// first that is missing.
-    pub(super) fn require(&self, caller: &Caller, refusal: &str) -> ApiResult<()> {
-        for (operation, kind, name) in &self.needs {
-            let operation = Operation::numbered(*operation).ok_or_else(unknown_statement)?;
-            let kind = ResourceType::numbered(*kind).ok_or_else(unknown_statement)?;
-            require_right(caller, refusal, operation, (kind, name))?;
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Fails unless the caller has a right. A topic's name that ends with `*` stands for all topics with
 /// that prefix, also for those that do not exist yet.
-pub(super) fn require_right(
+fn require_right(
     caller: &Caller,
     refusal: &str,
     operation: Operation,
@@ -143,22 +120,28 @@ impl<'a> Authorizer<'a> {
             self.audit(Some(422));
         } else if line.starts_with(REQUEST_START) {
             let verdict = match self.authorize(line) {
-                Ok(()) => json!("allowed"),
+                Ok(()) => Verdict::Allowed,
                 Err(error) => {
                     self.audit(Some(403));
-                    json!({"denied": error.message})
+                    Verdict::Denied(error.message)
                 }
             };
-            return Some(verdict.to_string().into_bytes());
+            return Some(json!(verdict).to_string().into_bytes());
         }
         None
     }
 
     fn authorize(&mut self, line: &[u8]) -> ApiResult<()> {
-        let statement = Statement::parse(line)?;
+        let Ok(Event::Authorize(statement)) = serde_json::from_slice(line) else {
+            return Err(unknown_statement());
+        };
         let action = AUDITED.into_iter().find(|known| *known == statement.action);
         self.in_flight = action.map(|action| (action, audited_name(self.pool, &statement.name)));
-        statement.require(self.caller, "cannot run this statement: that needs")
+        require(
+            self.caller,
+            &statement,
+            "cannot run this statement: that needs",
+        )
     }
 
     fn audit(&mut self, status: Option<u16>) {

@@ -10,9 +10,9 @@ mod store;
 
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use thalweg_client::Pool;
-use thalweg_client::sql::{Request, Tunnel, TunnelError};
+use thalweg_client::sql::{Options, Request, Tunnel, TunnelError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -41,6 +41,13 @@ pub(crate) fn routes() -> OpenApiRouter {
         .merge(stored)
 }
 
+fn options_of(caller: &Caller) -> Options {
+    Options {
+        user: caller.identity.principal.as_deref().map(str::to_owned),
+        ..Options::default()
+    }
+}
+
 fn default_zone() -> String {
     "UTC".to_owned()
 }
@@ -52,16 +59,14 @@ impl From<TunnelError> for ApiError {
 }
 
 /// Sends a request to a worker. The tunnel has the broker's rights, so the request must carry the
-/// caller's permissions. Workers of 0.4.0 ignore the `extensions`.
+/// caller's permissions.
 async fn send_to_worker(
     caller: &Caller,
     pool: &Pool,
     slots: Slots,
     request: &Request,
-    extensions: &Value,
 ) -> ApiResult<(Tunnel, OwnedSemaphorePermit)> {
-    let (Request::Query { sql, .. } | Request::Check { sql, .. } | Request::Plan { sql, .. }) =
-        request;
+    let (Request::Query { sql, .. } | Request::Plan { sql, .. }) = request;
     if sql.len() > SQL_BYTES_MAX {
         return Err(ApiError::new(
             413,
@@ -80,7 +85,7 @@ async fn send_to_worker(
     let mut as_broker = caller.clone();
     as_broker.identity.principal = None;
 
-    let mut tunnel = match Tunnel::connect_to(as_broker.client(), pool).await {
+    let mut tunnel = match Tunnel::connect(as_broker.client(), pool).await {
         Err(TunnelError::NoWorker) if !pool.is_default() => {
             let topic = pool.queries_topic();
             let message = format!(
@@ -90,11 +95,6 @@ async fn send_to_worker(
         }
         connected => connected?,
     };
-    let mut message = json!(request);
-    for (_, fields) in message.as_object_mut().into_iter().flatten() {
-        fields["extensions"] = extensions.clone();
-        fields["extensions"]["user"] = caller.identity.principal.as_deref().into();
-    }
-    tunnel.send(message.to_string().into_bytes()).await?;
+    tunnel.send(json!(request).to_string().into_bytes()).await?;
     Ok((tunnel, slot))
 }

@@ -8,7 +8,6 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use futures_util::stream;
 use serde::Deserialize;
-use serde_json::json;
 use thalweg_client::Pool;
 use thalweg_client::sql::{Event, HEARTBEAT_INTERVAL, Problem, Request, Tunnel};
 use thalweg_model::acl::{Operation, ResourceType};
@@ -19,7 +18,7 @@ use utoipa::ToSchema;
 
 use super::authorization::Authorizer;
 use super::pools::{InPool, PoolParameter};
-use super::{Slots, default_zone, send_to_worker};
+use super::{Slots, default_zone, options_of, send_to_worker};
 use crate::admin::{allows, image};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
@@ -62,10 +61,10 @@ pub(super) async fn run(
         sql,
         zone,
         readable: readable.clone(),
+        options: options_of(&caller),
     };
 
-    let extensions = json!({"authorizes": true});
-    let (mut tunnel, slot) = send_to_worker(&caller, &pool, slots, &request, &extensions).await?;
+    let (mut tunnel, slot) = send_to_worker(&caller, &pool, slots, &request).await?;
     let (sender, mut lines) = mpsc::channel(1);
     // Runs as a task, because the worker must be notified when the response is dropped.
     Handle::current().spawn(async move {

@@ -57,7 +57,7 @@ pub(super) fn is_active(report: &Value) -> bool {
 }
 
 /// Returns the total lag, and sets each unknown source lag to null. The stored report has a number
-/// there, because release 0.3.0 requires one.
+/// there.
 fn known_lag(report: &mut Value) -> Option<u64> {
     let is_reading = matches!(report["phase"].as_str(), Some("running" | "finished"));
     let mut total = is_reading.then_some(0_u64);

@@ -236,7 +236,7 @@ async fn first_exit(children: &mut [Child]) -> Failure {
 /// Connects once to create the topic for console queries, which a worker checks for only once a
 /// second. If this fails, the first query does the same and reports the cause.
 async fn prepare_console_queries(client: Arc<Client>) {
-    if let Ok(tunnel) = Tunnel::connect(client).await {
+    if let Ok(tunnel) = Tunnel::connect(client, &crate::client::Pool::default()).await {
         tunnel.close().await;
     }
 }

@@ -1,21 +1,22 @@
 //! SQL that a broker's HTTP API passes to a worker of `thalweg-flow`, through a topic (ADR 0039).
 //!
 //! The API sends one [`Request`] over a [`Tunnel`]. The worker sends [`Event`]s as lines of JSON,
-//! and closes it.
+//! and closes it. The API responds to each [`Event::Authorize`] with a [`Verdict`].
 
 mod tunnel;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
-pub use tunnel::{HEARTBEAT_INTERVAL, Invitation, Listener, TOPIC, Tunnel, TunnelError};
+pub use tunnel::{HEARTBEAT_INTERVAL, Invitation, Listener, Tunnel, TunnelError};
 
 /// A request to a worker.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Request {
-    /// Run statements that write nothing.
+    /// Run statements.
     Query {
         /// The statements.
         sql: String,
@@ -23,18 +24,11 @@ pub enum Request {
         zone: String,
         /// The topics that the caller may read. No others are read for it.
         readable: BTreeSet<String>,
+        /// Who asks.
+        #[serde(rename = "extensions")]
+        options: Options,
     },
-    /// Check that a script can be deployed under a name.
-    Check {
-        /// The script.
-        sql: String,
-        /// The time zone of a new job.
-        zone: String,
-        /// The job's name.
-        name: String,
-    },
-    /// As `Check`, for a script that may name topics as tables. Workers of 0.3.0 respond with
-    /// [`UNKNOWN_REQUEST`].
+    /// Check that a script can be deployed under a name, and plan that change.
     Plan {
         /// The script.
         sql: String,
@@ -44,21 +38,59 @@ pub enum Request {
         name: String,
         /// The topics that the caller may read. No others are tables for it.
         readable: BTreeSet<String>,
+        /// Who asks, and with which flags.
+        #[serde(rename = "extensions")]
+        options: Options,
     },
 }
 
-/// The error of a worker that is older than a request.
-pub const UNKNOWN_REQUEST: &str = "the worker does not know this request; upgrade thalweg-flow";
+/// The user of a request, and the flags that the user has chosen.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Options {
+    /// The principal of the user.
+    pub user: Option<String>,
+    /// Whether a refused change gives its plan instead of an error.
+    pub dry_run: bool,
+    /// The flags of `deploy`, without their dashes.
+    pub accept: Vec<String>,
+    /// Always true. Without it, a worker of 0.6.0 sends no [`Event::Authorize`].
+    pub authorizes: bool,
+    /// Always true. Without it, a worker of 0.6.0 sends no [`Event::Change`].
+    pub plans: bool,
+}
 
-/// The tables and topics that a job uses from its cluster's catalog.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct CatalogUse {
-    /// The definitions to store with the script.
-    pub tables: BTreeMap<String, String>,
-    /// The topics that it reads.
-    pub reads: BTreeSet<String>,
-    /// The topics that it writes.
-    pub writes: BTreeSet<String>,
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            user: None,
+            dry_run: false,
+            accept: Vec::new(),
+            authorizes: true,
+            plans: true,
+        }
+    }
+}
+
+/// A statement that waits for its authorization.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Statement {
+    /// The name of the change in the audit log.
+    pub action: String,
+    /// The name of its job or table.
+    pub name: String,
+    /// Kafka's codes for each operation and resource type, and the name of the resource.
+    pub needs: Vec<(i8, i8, String)>,
+}
+
+/// Whether the user has the rights that a [`Statement`] needs.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// The user has all of them.
+    Allowed,
+    /// The text names one that is missing.
+    Denied(String),
 }
 
 /// A part of a worker's response. The last is `Done`, `Checked` or `Error`.
@@ -74,19 +106,33 @@ pub enum Event {
         /// Whether a limit on the rows or bytes of the response has ended them.
         truncated: bool,
     },
-    /// Precedes the `Checked` that responds to a `Plan`.
-    Planned(CatalogUse),
+    /// A remark for the user.
+    Notice(String),
+    /// A statement has changed the cluster. The text is its tag, such as `INSERT 0 1`.
+    Completed(String),
+    /// The worker waits for a [`Verdict`].
+    Authorize(Statement),
+    /// A worker of 0.6.0 repeats the topics that it has had authorized.
+    Planned(Value),
     /// The script can be deployed.
     Checked {
         /// Whether a job of this name is deployed.
         exists: bool,
-        /// That job's time zone, or else the requested one.
+        /// That job's time zone, or else the requested one. A broker of 0.6.0 requires it.
         zone: String,
-        /// Whether that job is paused.
+        /// Whether that job is paused. A broker of 0.6.0 requires it.
         is_paused: bool,
     },
     /// A statement failed.
     Error(Problem),
+    /// Precedes `Checked`.
+    #[serde(untagged)]
+    Change {
+        /// The plan, as the HTTP API shows it.
+        plan: Value,
+        /// The fields of the job's new record; none if the job stays as it is.
+        deployment: Option<Map<String, Value>>,
+    },
 }
 
 /// Why a statement failed.

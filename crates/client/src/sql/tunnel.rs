@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// The topic of the tunnels to the default pool of workers.
-pub const TOPIC: &str = thalweg_model::QUERIES_TOPIC;
+const TOPIC: &str = thalweg_model::QUERIES_TOPIC;
 /// How often each end must send something.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// After this long without a message, the other end is considered dead.
@@ -225,13 +225,8 @@ impl Tunnel {
         })
     }
 
-    /// Connects to the first worker that responds. Creates the topic if it is missing.
-    pub async fn connect(client: Arc<Client>) -> Result<Self> {
-        Self::connect_to(client, &Pool::default()).await
-    }
-
-    /// As [`Self::connect`], to a worker of this pool.
-    pub async fn connect_to(client: Arc<Client>, pool: &Pool) -> Result<Self> {
+    /// Connects to the first worker of the pool that responds. Creates the topic if it is missing.
+    pub async fn connect(client: Arc<Client>, pool: &Pool) -> Result<Self> {
         let name = pool.queries_topic();
         let bytes = MESSAGE_BYTES_MAX.to_string();
         let brokers = client.metadata(Some(&[]), false).await?.brokers.len();
@@ -326,13 +321,8 @@ pub struct Invitation {
 }
 
 impl Listener {
-    /// Starts at the end of the topic; none if it does not exist yet.
-    pub async fn open(client: Arc<Client>) -> Result<Option<Self>> {
-        Self::open_in(client, &Pool::default()).await
-    }
-
-    /// As [`Self::open`], for a worker of this pool.
-    pub async fn open_in(client: Arc<Client>, pool: &Pool) -> Result<Option<Self>> {
+    /// Starts at the end of the pool's topic; none if it does not exist yet.
+    pub async fn open(client: Arc<Client>, pool: &Pool) -> Result<Option<Self>> {
         let topic = pool.queries_topic();
         if client.find_topic(&topic).await?.is_none() {
             return Ok(None);

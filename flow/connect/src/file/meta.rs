@@ -197,6 +197,7 @@ fn name_or_config<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Topic, D
 }
 
 impl Meta {
+    /// Validates the section.
     pub fn check(&self) -> Result<(), String> {
         let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
         let dead_letters = self.dead_letter_topic.as_deref();
@@ -257,13 +258,8 @@ impl Meta {
         }
     }
 
-    /// How a sink reads the topic.
-    pub fn reader_options(&self) -> ReaderOptions {
-        self.reader_options_from(Start::FromEnd(0))
-    }
-
     /// Returns how a sink reads the topic, with `start` as its default start.
-    pub fn reader_options_from(&self, start: Start) -> ReaderOptions {
+    pub fn reader_options(&self, start: Start) -> ReaderOptions {
         ReaderOptions {
             partitions: self.consumer.partition.clone(),
             start: self.consumer.offset.start.unwrap_or(start),

@@ -82,6 +82,7 @@ impl TransformSpec {
             .collect()
     }
 
+    /// Validates the step and its parameters.
     pub fn check(&self) -> Result<(), String> {
         let parameters = self.parameters(None)?;
         if parameters.values().any(|value| value.contains("${{")) {

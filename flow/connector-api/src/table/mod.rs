@@ -15,5 +15,7 @@ pub use connector::{Capabilities, ConsoleAccess, Output, TableConnector, default
 pub use context::Context;
 pub use options::{CHECKPOINT_INTERVAL, MACHINE_ZONE, TypedOptions, machine_zone};
 pub use sink::{Sink, TableStatus};
-pub use source::{Availability, Emit, PartitionOffsets, RepairStep, Source, StoredKeys};
+pub use source::{
+    Availability, Emit, PartitionOffsets, RepairStep, Source, StoredKeys, Unfinished,
+};
 pub use source::{CommitNumbers, Cut, Intake, Transactional};

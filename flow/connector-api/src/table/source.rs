@@ -28,6 +28,31 @@ pub type PartitionOffsets = BTreeMap<String, i64>;
 /// Receives a chunk of rows.
 pub type Emit<'a> = dyn FnMut(Vec<Row>) -> Result<()> + 'a;
 
+/// Why a source has yet to reach the present state of its table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unfinished {
+    /// It reads the rows that the table had.
+    Backfill,
+    /// It reads records that later ones may replace.
+    History,
+    /// The records have another definition than the one with which the job was planned.
+    AlteredInput,
+    /// It is behind.
+    Backlog,
+}
+
+impl Unfinished {
+    /// Says what the job is doing. The table's name follows.
+    pub fn activity(self) -> &'static str {
+        match self {
+            Self::Backfill => "still reading the existing rows of",
+            Self::History => "reading the compacted or reordered history of",
+            Self::AlteredInput => "using a column or a key that was altered in",
+            Self::Backlog => "catching up with",
+        }
+    }
+}
+
 /// Takes the rows of one read, and lends the job's threads to the source.
 pub trait Intake {
     /// Returns the job's engine, with the source's index and the time for [`Engine::prepare`].
@@ -135,12 +160,8 @@ pub trait Source {
     fn partition_name(&self, partition: usize) -> &str;
     /// Whether [`Self::read`] would make progress.
     fn availability(&self, partition: usize) -> Availability;
-    /// Emits the next rows of a partition that is ready.
-    fn read(&mut self, partition: usize, emit: &mut Emit<'_>) -> Result<()>;
-    /// Reads like [`Self::read`], and may decode on the job's threads.
-    fn read_into(&mut self, partition: usize, intake: &mut dyn Intake) -> Result<()> {
-        self.read(partition, &mut |rows| intake.push(rows))
-    }
+    /// Emits the next rows of a partition that is ready. It may decode on the job's threads.
+    fn read(&mut self, partition: usize, intake: &mut dyn Intake) -> Result<()>;
     /// Emits the next rows that the job has [read before](flow_plan::Source::has_untracked_rows),
     /// and that precede those of [`Self::read`]. Returns whether the partition has been read for
     /// now.
@@ -190,8 +211,8 @@ pub trait Source {
         Ok(())
     }
 
-    /// Says what the job is doing while its results are incomplete. The table's name follows.
-    fn incomplete(&self) -> Option<&'static str> {
+    /// Says why the job's results are incomplete, if they are.
+    fn incomplete(&self) -> Option<Unfinished> {
         None
     }
 

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use fastrand::Rng;
 use flow_connector_api::table::{
-    Availability, Capabilities, ConsoleAccess, Context, Emit, Output, Source, TableConnector,
+    Availability, Capabilities, ConsoleAccess, Context, Intake, Output, Source, TableConnector,
     TypedOptions,
 };
 use flow_engine::LookupTable;
@@ -337,14 +337,16 @@ impl Source for DatagenSource {
         }
     }
 
-    fn read(&mut self, _: usize, emit: &mut Emit<'_>) -> Result<()> {
+    fn read(&mut self, _: usize, intake: &mut dyn Intake) -> Result<()> {
         self.draw.now = Timestamp::from_millis(clock::now_ms());
         let first = self.draw.row;
         let rows = (first..self.due_row.min(first + self.chunk_rows))
             .map(|_| self.datagen.row(&mut self.draw));
-        emit(rows.collect::<Result<_, _>>()?).map_err(|error| {
-            error.locate(|row| format!("generated row {}", first + row as u64 + 1))
-        })
+        intake
+            .push(rows.collect::<Result<_, _>>()?)
+            .map_err(|error| {
+                error.locate(|row| format!("generated row {}", first + row as u64 + 1))
+            })
     }
 
     fn checkpoint(&mut self, epoch: &mut Epoch) -> Result<()> {

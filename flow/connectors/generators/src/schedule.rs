@@ -1,7 +1,7 @@
 //! The `schedule` of a dataflow: a record at each time that a cron expression names.
 
 use flow_connector_api::table::{
-    Availability, Capabilities, ConsoleAccess, Context, Emit, Output, Source, TableConnector,
+    Availability, Capabilities, ConsoleAccess, Context, Intake, Output, Source, TableConnector,
 };
 use flow_dataflow::Schedule;
 use flow_model::{Changelog, Options, Row, Value};
@@ -50,19 +50,20 @@ impl Source for ScheduleSource {
     }
 
     /// Of the times that the job has missed, only the first gives a record.
-    fn read(&mut self, _: usize, emit: &mut Emit<'_>) -> Result<()> {
+    fn read(&mut self, _: usize, intake: &mut dyn Intake) -> Result<()> {
         let Some(time) = self.next_ms else {
             return Ok(());
         };
         let done_ms = time.max(clock::now_ms());
         (self.next_ms, self.unsaved_ms) = (self.schedule.next_after(done_ms), Some(done_ms));
         let value = Value::Bytes(time.to_string().as_bytes().into());
-        emit(vec![Row::insert(vec![
-            Value::Null,
-            value,
-            Value::millis(time),
-        ])])
-        .map_err(|error| error.locate(|_| format!("schedule at {}", clock::format_ms(time))))
+        intake
+            .push(vec![Row::insert(vec![
+                Value::Null,
+                value,
+                Value::millis(time),
+            ])])
+            .map_err(|error| error.locate(|_| format!("schedule at {}", clock::format_ms(time))))
     }
 
     fn checkpoint(&mut self, epoch: &mut Epoch) -> Result<()> {

@@ -6,6 +6,7 @@ pub mod catalog;
 mod commit;
 mod files;
 mod maintain;
+mod old_data;
 pub mod read;
 pub mod schema;
 pub mod sql_table;

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use async_trait::async_trait;
 use flow_connector_api::source::{Chunk, Output, Positions, Source};
+use flow_connector_api::source_host::Host;
 use flow_connector_api::values::{Size, Text};
 use flow_connector_api::{Context, Endpoint, Result};
 use serde::Deserialize;
@@ -51,6 +52,7 @@ impl Endpoint for Kafka {
 impl Source for Kafka {
     async fn read(
         &self,
+        _: &dyn Host,
         context: &Context,
         mut positions: Positions,
         output: &Output,
@@ -72,8 +74,7 @@ impl Source for Kafka {
             rewinds: true,
             reset: context.continues_after_gap.then_some(OffsetAt::Earliest),
         };
-        let mut reader =
-            TopicReader::open_with(&client, topic, &options, &positions, recovery).await?;
+        let mut reader = TopicReader::open(&client, topic, &options, &positions, recovery).await?;
         context.refuse_loop(topic, &reader.id)?;
         let mut first = Chunk::default().at(kafka::TOPIC_ID, &reader.id);
         for (partition, offset) in reader.starts.clone() {

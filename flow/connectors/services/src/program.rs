@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use flow_connector_api::sink::{Batch, Batching, Sink, Writer};
 use flow_connector_api::source::{Chunk, Output, Positions, Source};
+use flow_connector_api::source_host::Host;
 use flow_connector_api::values::Span;
 use flow_connector_api::{Context, Endpoint, Error, RECORD_BYTES_MAX, Record, Result};
 use flow_transforms::json;
@@ -190,7 +191,13 @@ impl Endpoint for Program {
 
 #[async_trait(?Send)]
 impl Source for Program {
-    async fn read(&self, context: &Context, positions: Positions, output: &Output) -> Result<()> {
+    async fn read(
+        &self,
+        _: &dyn Host,
+        context: &Context,
+        positions: Positions,
+        output: &Output,
+    ) -> Result<()> {
         let mut process = self.start(context, positions.get(POSITION)).await?;
         output.set_connected();
         while let Some(line) = process.receive().await? {

@@ -179,7 +179,7 @@ fn damaged_files_never_panic() {
         match Dataflow::parse("d.yaml", &damaged.concat(), &mut Package) {
             Ok(dataflow) => {
                 accepted += dataflow
-                    .plan("d")
+                    .plan("_flow-d-state.")
                     .sinks
                     .len()
                     .min(dataflow.rust().files.len())

@@ -106,7 +106,7 @@ impl Binder {
         let key = format!("{platform:?} {:x}", Sha256::digest(question.as_bytes()));
         if !self.functions.pinned.signatures.contains_key(&key) {
             let described = self.inspect(call, |process, files| {
-                process.describe_fully(&question, files, call.settings)
+                process.describe(&question, files, call.settings)
             })?;
             let (Some((signature, aggregation)), pinned) = (described, &mut self.functions.pinned)
             else {

@@ -72,7 +72,7 @@ impl Site {
     ) -> Result<(), String> {
         let running = &mut *lock(process);
         let (signature, aggregation) = files::with_present(&self.files, |files| {
-            running.describe_fully(&self.question, files, &settings.all)
+            running.describe(&self.question, files, &settings.all)
         })?;
         if signature != self.signature || aggregation != self.aggregation {
             return Err(

@@ -236,7 +236,13 @@ fn execute(parts: &[Part], states: &[Visible], read: &mut Read<'_>) -> Result<An
         let columns = Vec::from_iter(columns).join(", ");
         script += &format!("CREATE TABLE `{}` ({columns}) WITH ();", state.name);
     }
-    let plan = flow_sql::plan(&(script + &flink_text(parts)), Zone::UTC, &InMemory);
+    let plan = flow_sql::plan(
+        &(script + &flink_text(parts)),
+        Zone::UTC,
+        &InMemory,
+        None,
+        None,
+    );
     let plan = Arc::new(plan.map_err(|mut errors| errors.swap_remove(0).message)?);
     let mut engine =
         Engine::new(Arc::clone(&plan), Arc::new(EmptyStore), 1, 0).map_err(|it| it.message)?;

@@ -50,7 +50,7 @@ fn start(query: &str) -> (Job, Stamp) {
         format!("{TABLES} CREATE FUNCTION f AS 'F'; {query}"),
         Stamp::default(),
     );
-    let plan = flow_sql::plan_with_functions(&script, Zone::UTC, &ByKey, Some(&stamp));
+    let plan = flow_sql::plan(&script, Zone::UTC, &ByKey, Some(&stamp), None);
     (Job::of_plan(plan.unwrap()), stamp)
 }
 

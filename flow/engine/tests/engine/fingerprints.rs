@@ -30,7 +30,8 @@ fn cases() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 fn plan(script: &str) -> Plan {
-    let mut plan = flow_sql::plan(&format!("{TABLES}{script}"), Zone::UTC, &ByKey).expect(script);
+    let mut plan =
+        flow_sql::plan(&format!("{TABLES}{script}"), Zone::UTC, &ByKey, None, None).expect(script);
     // SQL cannot express the service of a dataflow, so one takes the place of a filter.
     for node in &mut plan.nodes {
         if script.ends_with("-- service") && matches!(node.operator, Operator::Filter(_)) {

@@ -164,7 +164,7 @@ impl Job {
     }
 
     pub(crate) fn of_script(script: &str) -> Self {
-        Self::of_plan(flow_sql::plan(script, Zone::UTC, &ByKey).expect(script))
+        Self::of_plan(flow_sql::plan(script, Zone::UTC, &ByKey, None, None).expect(script))
     }
 
     pub(crate) fn of_plan(plan: Plan) -> Self {

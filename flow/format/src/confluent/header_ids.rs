@@ -19,6 +19,7 @@ pub struct HeaderIds {
 }
 
 impl HeaderIds {
+    /// Looks ids up in this registry, if there is one.
     pub fn new(registry: Option<Arc<dyn Registry>>) -> Self {
         Self {
             registry,

@@ -387,7 +387,7 @@ impl Table for SystemTable {
         &self.fields
     }
 
-    fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, Result<Rows>> {
-        stream::once(self.rows(scan)).boxed()
+    fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, Result<crate::Chunk>> {
+        stream::once(async { self.rows(scan).await.map(crate::Chunk::Rows) }).boxed()
     }
 }

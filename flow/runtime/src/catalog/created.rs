@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use thalweg_client::tables::DEFINITION;
 use thalweg_client::{Batch, Client, NewTopic, Producer, Retry, Topic, TopicPartition, check_text};
 use thalweg_model::ErrorCode;
+use thalweg_model::compression::Compression;
 use thalweg_wire::messages::CreateTopicsRequest;
 use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
@@ -56,7 +57,7 @@ async fn write(client: &Arc<Client>, name: &str, value: Option<&[u8]>) -> Result
     if let Ok(configs) = client.topic_configs(tables_topic()).await {
         compacted::check_policy(tables_topic(), &configs)?;
     }
-    let batches = compacted::batches(&partition(), [(name.as_bytes(), value)]);
+    let batches = compacted::batches(&partition(), [(name.as_bytes(), value)], Compression::None);
     Producer::idempotent(Arc::clone(client))
         .await?
         .send(batches)
@@ -182,6 +183,7 @@ impl CreatedTopic {
         compacted::batches(
             &partition(),
             [(self.name.as_bytes(), Some(&to_json(self)[..]))],
+            Compression::None,
         )
     }
 

@@ -34,7 +34,10 @@ pub fn topic(name: &str, records: impl Iterator<Item = serde_json::Value>) -> St
         options,
         position: Position::default(),
     };
-    flow_sql::declaration(&table, Some((TIMESTAMP, DELAY_SECONDS)))
+    flow_sql::declaration(
+        &table,
+        Some(flow_sql::watermark_clause(TIMESTAMP, DELAY_SECONDS)),
+    )
 }
 
 /// Returns what a new job would store in a cluster that has these declarations, by name.

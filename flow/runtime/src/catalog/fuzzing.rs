@@ -62,7 +62,7 @@ fn an_accepted_definition_declares_only_its_topic() {
             return false;
         };
         let table = published.to_table(&definition.name).unwrap();
-        let declared = flow_sql::outline(&flow_sql::declaration_with(&table, definition.watermark));
+        let declared = flow_sql::outline(&flow_sql::declaration(&table, definition.watermark));
         assert!(
             declared
                 .tables

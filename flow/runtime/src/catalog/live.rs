@@ -63,8 +63,11 @@ impl Current {
             }
         }
         match table.options.get(flow_sql::ROW_PER_RECORD) {
-            Some(_) => flow_sql::declaration(&table, Some((TIMESTAMP, DELAY_SECONDS))),
-            None => flow_sql::declaration_with(&table, self.watermark.clone()),
+            Some(_) => flow_sql::declaration(
+                &table,
+                Some(flow_sql::watermark_clause(TIMESTAMP, DELAY_SECONDS)),
+            ),
+            None => flow_sql::declaration(&table, self.watermark.clone()),
         }
     }
 }
@@ -247,7 +250,7 @@ impl LiveCatalog {
             Sampling::First => SAMPLE_RECORDS,
             Sampling::Again(_) => RESAMPLED_RECORDS,
         };
-        wait(Sample::update(&sample, &records, name, count))?;
+        wait(Sample::update(&sample, &records, name, count, None))?;
         if let Sampling::Again(Some(record)) = sampling {
             wait(Sample::add_from(&sample, &records, record, count))?;
         }

@@ -183,7 +183,7 @@ async fn list_except(
 async fn standalone_tables(client: &Arc<Client>) -> Result<Vec<JobTableEntry>> {
     let records = match created::read_all(client).await {
         // These credentials may not read the topic.
-        Err(Error::Failed(_)) => return Ok(Vec::new()),
+        Err(Error::Failed(_) | Error::Denied(_)) => return Ok(Vec::new()),
         records => records?,
     };
     let entries = records.into_values().filter_map(|record| {
@@ -205,7 +205,7 @@ async fn standalone_tables(client: &Arc<Client>) -> Result<Vec<JobTableEntry>> {
 async fn tables_of(client: &Arc<Client>, job: String) -> Result<Vec<JobTableEntry>> {
     let tables = match changelog::read_tables(client, &job).await {
         // A job that was just deleted, or whose changelog these credentials may not read.
-        Err(Error::Failed(_)) => return Ok(Vec::new()),
+        Err(Error::Failed(_) | Error::Denied(_)) => return Ok(Vec::new()),
         tables => tables?,
     };
     let entry = |(name, published)| JobTableEntry {

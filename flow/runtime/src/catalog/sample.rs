@@ -120,18 +120,8 @@ pub struct Sample {
 
 impl Sample {
     /// Adds about `count` of the oldest and of the newest records that were added since the last
-    /// time.
+    /// time. `stored` is what is stored with the topic, if the caller has just read that.
     pub async fn update(
-        sample: &Mutex<Self>,
-        records: &Arc<Records>,
-        topic: &str,
-        count: usize,
-    ) -> Result<()> {
-        Self::update_with(sample, records, topic, count, None).await
-    }
-
-    /// As [`Self::update`], for a caller that may have just read what is stored with the topic.
-    pub async fn update_with(
         sample: &Mutex<Self>,
         records: &Arc<Records>,
         topic: &str,

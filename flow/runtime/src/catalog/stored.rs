@@ -58,7 +58,7 @@ impl std::fmt::Display for Writer {
 /// The key, the kind and the types of the table in a topic.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Definition {
+pub(crate) struct Definition {
     /// A table of `CREATE TABLE` has no writer.
     pub(super) writer: Option<Writer>,
     pub(super) name: String,
@@ -112,7 +112,7 @@ impl Definition {
                 || !flow_state::secrets::references(value).is_empty()
         };
         let is_one_clause = |clause: &String| {
-            let text = flow_sql::declaration_with(&table, Some(clause.clone()));
+            let text = flow_sql::declaration(&table, Some(clause.clone()));
             clause.len() < 1000
                 && !clause.contains(';')
                 && matches!(&flow_sql::outline(&text).tables[..], [only] if only.iter().eq(table.options.iter()))
@@ -195,7 +195,7 @@ pub struct State {
     /// The job that has stored it.
     pub writer: Writer,
     /// Tells one run of that job from the next.
-    pub(super) run: u64,
+    pub(crate) run: u64,
     /// Whether a worker has stored it for a job that has stored none. It then only names that job.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_stand_in: bool,
@@ -229,9 +229,9 @@ impl State {
 
 /// The entries of one topic. One that is invalid counts as missing.
 #[derive(Clone, Default)]
-pub(super) struct Stored {
-    pub(super) definition: Option<Definition>,
-    pub(super) state: Option<State>,
+pub(crate) struct Stored {
+    pub(crate) definition: Option<Definition>,
+    pub(crate) state: Option<State>,
 }
 
 fn state_of(entries: &BTreeMap<String, String>) -> Option<State> {
@@ -239,7 +239,7 @@ fn state_of(entries: &BTreeMap<String, String>) -> Option<State> {
 }
 
 /// Reads the entries of one topic, or of all.
-pub(super) async fn read(client: &Client, topic: Option<&str>) -> Result<BTreeMap<String, Stored>> {
+pub(crate) async fn read(client: &Client, topic: Option<&str>) -> Result<BTreeMap<String, Stored>> {
     let all = client.table_entries(topic).await?.into_iter();
     Ok(all
         .map(|(topic, entries)| (topic.clone(), Stored::parse(&topic, &entries)))
@@ -311,7 +311,7 @@ pub(crate) async fn announce_topic(client: &Client, topic: &str, job: &str) {
 }
 
 /// Encodes an entry, or its removal.
-pub(super) fn entry(key: &str, value: Option<&impl Serialize>) -> (String, String) {
+pub(crate) fn entry(key: &str, value: Option<&impl Serialize>) -> (String, String) {
     let text = value.map(|it| serde_json::to_string(it).expect("its keys are strings"));
     (key.to_owned(), text.unwrap_or_default())
 }
@@ -328,7 +328,7 @@ impl Stored {
     }
 
     /// Returns the job that has last written the topic, unless that is retired.
-    pub(super) fn writer(&self) -> Option<&Writer> {
+    pub(crate) fn writer(&self) -> Option<&Writer> {
         let state = self
             .state
             .as_ref()

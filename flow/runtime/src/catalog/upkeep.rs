@@ -1,15 +1,14 @@
 //! Keeps the stored definitions and states right for the tables that no running job describes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flow_state::names::{job_name, topic_name};
-use flow_state::{Error, Result, clock};
+use flow_state::Result;
+use flow_state::names::topic_name;
 use thalweg_client::Client;
-use thalweg_client::tables::{DEFINITION, Entries, STATE};
+use thalweg_client::tables::{DEFINITION, Entries};
 
-use super::stored::{self, Activity, Definition, State, Writer, entry};
-use crate::state::changelog;
+use super::stored::{self, Definition, Writer, entry};
 use crate::state::tables::PublishedTables;
 
 /// Tells the readers of a deleted job's tables that it is gone.
@@ -75,59 +74,6 @@ pub async fn reconcile(client: &Arc<Client>, is_deployed: impl Fn(&str) -> bool)
                 .entry(topic)
                 .or_default()
                 .extend([entry(DEFINITION, Some(&new))]);
-        }
-    }
-    client.set_table_entries(&entries).await?;
-    Ok(())
-}
-
-/// Stores a state for each job of this pool that has stored none, as one of release 0.5.0. Nothing would
-/// tell when such a job stops, so the views on its tables have a notice until it stores its own.
-pub async fn stand_in(client: &Arc<Client>) -> Result<()> {
-    if !client.stores_tables().await? {
-        return Ok(());
-    }
-    let states = stored::read(client, None).await?.into_values();
-    let states = states
-        .filter_map(|it| it.state)
-        .filter(|it| !it.is_stand_in);
-    let announced = BTreeSet::from_iter(states.map(|it| it.writer));
-    let topics = client.metadata(None, false).await?.topics.into_iter();
-    let topics = Vec::from_iter(topics.filter_map(|it| it.name.map(String::from)));
-    let mut manifests = BTreeMap::new();
-    for topic in &topics {
-        if let Some(writer) = job_name(topic).map(Writer::of)
-            && !announced.contains(&writer)
-        {
-            match changelog::read_manifest(client, &writer.job).await {
-                // The job was just deleted, or these credentials may not read its changelog.
-                Err(Error::Failed(_)) => {}
-                manifest => manifests.extend(manifest?.map(|it| (writer, it))),
-            }
-        }
-    }
-
-    // A job that has started meanwhile keeps its own state.
-    let (mut all, mut entries) = (stored::read(client, None).await?, Entries::new());
-    for topic in topics {
-        let stored = all.remove(&topic).unwrap_or_default();
-        let writer = match (&stored.state, &stored.definition) {
-            (Some(_), _) => None,
-            (None, Some(_)) => stored.writer().filter(|it| it.is_local()),
-            (None, None) => manifests
-                .iter()
-                .rfind(|it| it.1.is_source_of(&topic))
-                .map(|it| it.0),
-        };
-        if let Some(writer) = writer.cloned() {
-            let state = State {
-                writer,
-                is_stand_in: true,
-                activity: Activity::Stopped,
-                at_ms: clock::now_ms(),
-                ..State::default()
-            };
-            entries.insert(topic, [entry(STATE, Some(&state))].into());
         }
     }
     client.set_table_entries(&entries).await?;

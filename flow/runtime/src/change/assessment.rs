@@ -10,7 +10,7 @@ use flow_state::{Error, Result, to_json};
 use thalweg_client::Client;
 
 use super::input::Input;
-use super::plan::ChangePlan;
+use super::plan::{ChangePlan, Consent};
 use super::repair::Repair;
 use super::sink_check::SinkCheck;
 use crate::job::change::{ChangeFlags, OtherRows};
@@ -55,11 +55,11 @@ pub(crate) struct Change {
     /// The flags, unless the job has applied them.
     pub(crate) flags: ChangeFlags,
     /// The manifest as it was read.
-    pub(super) read: Option<Manifest>,
+    pub(crate) read: Option<Manifest>,
     /// That manifest, or an empty one, with a lineage if the job is one of SQL.
     pub(crate) stored: Manifest,
     /// The manifest after the change, except for [`Matching::lineage`].
-    next: Manifest,
+    pub(crate) next: Manifest,
     /// None for a dataflow or a connector.
     pub(crate) matching: Option<Matching>,
     pub(crate) savepoint: Option<(Savepoint, Description)>,
@@ -127,8 +127,8 @@ impl Change {
             change.check_offsets(job);
         }
         let losses = change.matched().losses.clone();
-        if !change.flags.allow_drop {
-            change.plan.settle(name, losses, false, DROP_REMEDY);
+        if !change.flags.allow_drop && change.plan.settle(name, losses, false, DROP_REMEDY) {
+            change.plan.consents.insert(Consent::AllowDrop);
         }
         Ok(change)
     }
@@ -236,39 +236,15 @@ impl Change {
             .iter()
             .filter(|(action, _)| *action == "drop" && !self.flags.allow_drop);
         let losses = dropped.map(|(_, name)| format!("state '{name}' would be dropped"));
-        self.plan.settle(job, losses.collect(), false, DROP_REMEDY);
+        if self.plan.settle(job, losses.collect(), false, DROP_REMEDY) {
+            self.plan.consents.insert(Consent::AllowDrop);
+        }
         if self.flags.acts_without_edit() {
             self.plan.refuse(job, "only SQL jobs can be rebuilt, rewound or started from a savepoint; --reset starts over");
         }
         changes
             .into_iter()
             .for_each(|(action, name)| self.plan.add(action, name));
-    }
-
-    /// Describes the state that an earlier release has left, from its script if that is known.
-    fn infer_lineage(&mut self, job: &Job, home: &Arc<Client>, context: &Context) -> Result<()> {
-        if self.read.is_none() {
-            self.stored.lineage = Some(Lineage::default());
-            return Ok(());
-        }
-        let previous = job
-            .previous
-            .as_ref()
-            .and_then(|it| it.manifest().matched(&self.stored, Scope::Changes));
-        if let Some((_, manifest)) =
-            previous.filter(|(it, _)| !it.replays() && it.losses.is_empty())
-        {
-            self.stored = manifest;
-            return Ok(());
-        }
-        if let Some(conflict) = self.next.conflict_of_scans(&self.stored) {
-            self.plan.refuse(&job.name, &format!("{conflict}; start the job once with its previous script, so that this release can tell them apart"));
-        }
-        let published = context
-            .runtime
-            .block_on(changelog::read_tables(home, &job.name))?;
-        self.stored.lineage = Some(self.stored.lineage_for(&job.plan, &published));
-        Ok(())
     }
 
     pub(super) fn match_stored(&mut self, job: &Job, scope: Scope) {
@@ -339,8 +315,12 @@ impl Change {
             }
         }
         let remedy = "Start with the queries that the job had then, and edit them afterwards. --no-replay goes on without what is missing";
-        self.plan
-            .settle(&job.name, lacks, self.flags.no_replay, remedy);
+        if self
+            .plan
+            .settle(&job.name, lacks, self.flags.no_replay, remedy)
+        {
+            self.plan.consents.insert(Consent::NoReplay);
+        }
         for table in job.plan.sources.iter().map(|it| &it.table) {
             if !connector_of(&table.options)?.can_go_back() {
                 self.plan.refuse(&job.name, &format!("`{}` cannot go back to an earlier position; --rebuild reads the table again", table.name));
@@ -385,8 +365,14 @@ impl Change {
                 || !self.goes_on_without_replay(job, &doubts[0])
             {
                 let remedy = self.remedy();
-                self.plan
-                    .settle(&job.name, doubts, job.takeover.allow_inexact, &remedy);
+                if self
+                    .plan
+                    .settle(&job.name, doubts, job.takeover.allow_inexact, &remedy)
+                    && !self.flags.rebuild
+                    && self.flags.rewind.is_none()
+                {
+                    self.plan.consents.insert(Consent::NoReplay);
+                }
             }
         }
 
@@ -432,6 +418,7 @@ impl Change {
                 record.owned_until.clone_from(&repair.owned_until);
                 if self.savepoint.is_some() && record.has_unrecorded_rows && repair.checks_keys {
                     self.plan.refuse(&job.name, &format!("the job has not recorded which rows of `{}` are its own; --other-rows delete sets the whole table back", repair.old.table.name));
+                    self.plan.consents.insert(Consent::DeleteOtherRows);
                 } else if repair.deletes {
                     record.has_unrecorded_rows = false;
                 } else if other_rows.is_some() && !repair.identities.new.is_key {
@@ -443,6 +430,7 @@ impl Change {
                     && !check.has_only_own_keys(guard)?
                 {
                     self.plan.refuse(&job.name, &guard.refusal);
+                    self.plan.consents.extend(Consent::OTHER_ROWS);
                 }
                 self.repairs.insert(index, repair);
             } else if !self.flags.no_replay {

@@ -74,7 +74,7 @@ pub(super) fn offset_in(offsets: &PartitionOffsets, extent: &Extent) -> i64 {
 /// Turns a failure that trying again would not end into `None`.
 pub(crate) fn unless_failed<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
-        Err(Error::Failed(_)) => Ok(None),
+        Err(Error::Failed(_) | Error::Denied(_)) => Ok(None),
         result => result.map(Some),
     }
 }

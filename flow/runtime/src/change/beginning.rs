@@ -114,7 +114,7 @@ pub(crate) fn record(
         });
         let (starts, extents, marked) = match found {
             // A sink of the job creates the topic, or else the source reports the error.
-            Err(Error::Failed(_)) => Default::default(),
+            Err(Error::Failed(_) | Error::Denied(_)) => Default::default(),
             found => found?,
         };
         if extents.iter().any(|it| {

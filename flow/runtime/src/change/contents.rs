@@ -67,7 +67,7 @@ pub(crate) fn is_known_to_have_rows(
     control: &Control,
 ) -> Result<bool> {
     match has_rows(sink, context, control) {
-        Err(Error::Failed(_)) => Ok(false),
+        Err(Error::Failed(_) | Error::Denied(_)) => Ok(false),
         result => result,
     }
 }

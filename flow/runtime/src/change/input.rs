@@ -135,7 +135,7 @@ impl Input {
             .block_on(History::open(source, &context.defaults))
         {
             // The job itself creates the topic.
-            Err(Error::Failed(_)) if is_written => return Ok(input),
+            Err(Error::Failed(_) | Error::Denied(_)) if is_written => return Ok(input),
             history => history.map_err(|error| error.in_table(&table.name))?,
         };
         match origins {

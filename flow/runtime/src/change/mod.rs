@@ -24,7 +24,7 @@ pub(crate) mod writers;
 pub use crate::job::change::{ChangeFlags, OtherRows, UpgradeStatus};
 pub(crate) use assessment::Change;
 pub use assessment::plan_change;
-pub use plan::{ChangePlan, Step};
+pub use plan::{ChangePlan, Consent, Step};
 pub use replaced_inputs::has_replaced_input;
 pub use reset::Reset;
 pub use reset_record::ResetRecord;

@@ -1,5 +1,7 @@
 //! What a change would do, as users see it.
 
+use std::collections::BTreeSet;
+
 use flow_connector_api::Secrets;
 use flow_state::Result;
 use serde::Serialize;
@@ -20,10 +22,33 @@ pub struct ChangePlan {
     pub replays: bool,
     /// Whether it is refused because a sink cannot hold the rows of both versions.
     pub needs_new_table: bool,
+    /// What differs in that sink, such as "the key of `t`".
+    #[serde(skip)]
+    pub conflict: Option<String>,
     /// What the user should know although the change is accepted.
     pub warnings: Vec<String>,
     /// The causes of the refusal, with their remedies.
     pub refusal: Option<String>,
+    /// Those remedies that only need the user's consent.
+    #[serde(skip)]
+    pub consents: BTreeSet<Consent>,
+}
+
+/// A flag of `deploy` that accepts a loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Consent {
+    /// `--allow-drop`.
+    AllowDrop,
+    /// `--no-replay`.
+    NoReplay,
+    /// `--other-rows delete`.
+    DeleteOtherRows,
+    /// `--other-rows keep`.
+    KeepOtherRows,
+}
+
+impl Consent {
+    pub(super) const OTHER_ROWS: [Self; 2] = [Self::DeleteOtherRows, Self::KeepOtherRows];
 }
 
 /// One line of a plan.
@@ -78,18 +103,21 @@ impl ChangePlan {
         *text += &format!("\n- {cause}");
     }
 
-    /// Refuses the change for these doubts, or warns of them if they `are_allowed`.
+    /// Refuses the change for these doubts, or warns of them if they `are_allowed`. Returns whether
+    /// it has refused.
     pub(super) fn settle(
         &mut self,
         job: &str,
         doubts: Vec<String>,
         are_allowed: bool,
         remedy: &str,
-    ) {
+    ) -> bool {
+        let refuses = !are_allowed && !doubts.is_empty();
         if are_allowed {
             self.warnings.extend(doubts);
-        } else if !doubts.is_empty() {
+        } else if refuses {
             self.refuse(job, &format!("{}\n  {remedy}", doubts.join("\n- ")));
         }
+        refuses
     }
 }

@@ -12,7 +12,7 @@ use flow_state::{Error, Result};
 use super::authors::Authors;
 use super::contents::{is_in_catalog, is_known_to_have_rows, is_readable};
 use super::identities::Identities;
-use super::plan::ChangePlan;
+use super::plan::{ChangePlan, Consent};
 use super::sink_check::SinkCheck;
 use super::writers::{self, Guard};
 use crate::handover::written;
@@ -91,7 +91,14 @@ impl SinkCheck<'_> {
                 NEW_TABLE
             };
             outcome.needs_new_table = true;
-            outcome.refuse(&self.context.job, &format!("the {conflict} of `{}` has changed, so new rows cannot replace those that it has; {remedy}", table.name));
+            let conflict = format!("the {conflict} of `{}`", table.name);
+            outcome.refuse(
+                &self.context.job,
+                &format!(
+                    "{conflict} has changed, so new rows cannot replace those that it has; {remedy}"
+                ),
+            );
+            outcome.conflict.get_or_insert(conflict);
         }
         Ok(None)
     }
@@ -113,6 +120,7 @@ impl SinkCheck<'_> {
             .any(|at| Shape::of(table).differs_from(&self.plan.sinks[*at].table))
         {
             outcome.refuse(job, &format!("several statements write {} with different columns or formats; let them all insert into `{name}`, or apply the script to new rows only with --no-replay", location(table)));
+            outcome.consents.insert(Consent::NoReplay);
         }
 
         let shape = self.stored_shape(matched, outcome)?;
@@ -150,6 +158,7 @@ impl SinkCheck<'_> {
         }
         if deletes && !is_readable(table) && (matched.stored.is_some() || other_rows.is_some()) {
             outcome.refuse(job, &format!("`{name}` cannot be read, so the rows that the script no longer produces cannot be found; --other-rows keep leaves them"));
+            outcome.consents.insert(Consent::KeepOtherRows);
         } else if deletes_own
             && !is_settled
             && let Some(evidence) = self.other_writer(matched, sink)?
@@ -160,6 +169,7 @@ impl SinkCheck<'_> {
                 ", so that a changed row stays beside its successor"
             };
             outcome.refuse(job, &format!("{evidence}, {OTHER_ROWS}{caveat}"));
+            outcome.consents.extend(Consent::OTHER_ROWS);
         }
         if !is_upsert && let Some(loss) = self.lost_changes(&old)? {
             outcome.refuse(
@@ -228,7 +238,7 @@ impl SinkCheck<'_> {
                         return Ok(Some(format!("job '{job}' writes `{name}` too")));
                     }
                     // These credentials may not read that job's changelog.
-                    Ok(_) | Err(Error::Failed(_)) => {}
+                    Ok(_) | Err(Error::Failed(_) | Error::Denied(_)) => {}
                     Err(error) => return Err(error),
                 }
             }

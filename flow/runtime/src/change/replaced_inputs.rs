@@ -25,7 +25,7 @@ pub(super) async fn start_anew(lineage: &mut Lineage, client: &Arc<Client>) -> R
         let id = match client.find_topic(&name).await.map_err(Error::from) {
             Ok(Some(topic)) => topic.id.to_string(),
             // The source may be in another cluster, or be no topic at all.
-            Ok(None) | Err(Error::Failed(_)) => continue,
+            Ok(None) | Err(Error::Failed(_) | Error::Denied(_)) => continue,
             Err(error) => return Err(error),
         };
         if origins.values().all(|it| it.topic_id == id) {

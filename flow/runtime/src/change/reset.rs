@@ -296,7 +296,7 @@ impl Reset {
             );
             match context.runtime.block_on(follower.catch_up(|| false)) {
                 // The changelog is lost, or cannot be read.
-                Err(Error::Failed(_) | Error::Fenced) => {}
+                Err(Error::Failed(_) | Error::Denied(_) | Error::Fenced) => {}
                 state => offsets = Some(savepoint::offsets(stored, state?)?),
             }
         }
@@ -385,7 +385,7 @@ impl Reset {
         };
         if self.plan.replays || !self.results.is_empty() {
             match pending.store(home, &self.job).await {
-                Err(Error::Failed(cause)) => tracing::warn!(
+                Err(Error::Failed(cause) | Error::Denied(cause)) => tracing::warn!(
                     "if this reset is interrupted, the job forgets where it began and what it has written: {cause}"
                 ),
                 result => result?,
@@ -414,8 +414,16 @@ impl Reset {
         }
         if self.plan.replays {
             let (tables, groups) = (PublishedTables::new(), ForeignGroups::default());
-            let (mut changelog, _) =
-                Changelog::claim(home, &self.job, fastrand::u64(..), &tables, None, groups).await?;
+            let (mut changelog, _) = Changelog::claim(
+                home,
+                &self.job,
+                fastrand::u64(..),
+                &tables,
+                None,
+                groups,
+                Default::default(),
+            )
+            .await?;
             if let Some((store, _)) = &earlier {
                 for page in pages(
                     store,

@@ -50,12 +50,12 @@ impl ResetRecord {
     /// Returns the reset. The topics to clear are found here, so that a record cannot name others.
     pub async fn into_reset(self, job: &Job, home: &Arc<Client>) -> Result<Reset> {
         let mut plan = ChangePlan {
-            steps: Vec::new(),
             input_records: self.input_records,
             replays: self.replays,
             needs_new_table: self.needs_new_table,
             warnings: self.warnings,
             refusal: self.refusal,
+            ..ChangePlan::default()
         };
         for (action, subject) in self.steps {
             // A command reads one record before it exits.

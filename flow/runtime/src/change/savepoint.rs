@@ -54,14 +54,9 @@ pub(crate) fn rows_prefix(id: u64) -> Vec<u8> {
     [b"\xffs", &id.to_be_bytes()[..]].concat()
 }
 
-/// Stores a savepoint. `job` says how to reach the sinks that are not topics of `home`. It needs a
-/// multi-threaded runtime.
-pub fn take(savepoint: &Savepoint, job: Option<Job>, home: &Cluster) -> Result<Description> {
-    take_with(savepoint, job, home, &|text| tracing::warn!("{text}"))
-}
-
-/// Works as [`take`], and passes its warnings to `warn`. No message shows a secret of the job.
-pub fn take_with(
+/// Stores a savepoint, and passes its warnings to `warn`. `job` says how to reach the sinks that are
+/// not topics of `home`. No message shows a secret of the job. It needs a multi-threaded runtime.
+pub fn take(
     savepoint: &Savepoint,
     job: Option<Job>,
     home: &Cluster,
@@ -334,7 +329,9 @@ impl Taker<'_> {
                 // Only a job that runs empties its outboxes. The next attempt gives it more time to respond.
                 let timeout = first.map_or(Duration::ZERO, |_| OUTBOX_TIMEOUT);
                 match runtime.block_on(await_outboxes(client, job, timeout, &self.control)) {
-                    Err(Error::Failed(_)) if first.is_none() && attempt == 0 => continue,
+                    Err(Error::Failed(_) | Error::Denied(_)) if first.is_none() && attempt == 0 => {
+                        continue;
+                    }
                     result => result?,
                 }
             }

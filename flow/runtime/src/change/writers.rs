@@ -113,7 +113,7 @@ impl SinkCheck<'_> {
                 .block_on(follower.catch_up(|| control.should_stop()))
             {
                 // The changelog is lost, or cannot be read.
-                Err(Error::Failed(_) | Error::Fenced) => return Ok(false),
+                Err(Error::Failed(_) | Error::Denied(_) | Error::Fenced) => return Ok(false),
                 state => state?,
             };
             let allows = guard.allows(&keys, None, state)?;

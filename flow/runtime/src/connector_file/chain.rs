@@ -201,7 +201,7 @@ async fn history(
             start,
             fetch_bytes: 1 << 20,
         };
-        TopicReader::open(client, topic, &options, positions).await
+        TopicReader::open(client, topic, &options, positions, Default::default()).await
     };
     let mut all = Vec::new();
     for (partition, end) in open(Start::FromEnd(0), read).await?.starts {

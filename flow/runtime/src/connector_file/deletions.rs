@@ -24,7 +24,7 @@ use crate::retention::Losses;
 const CURRENT_AT: &str = "current at";
 const DOUBT: &str = "doubt";
 const FLOORS: &str = "floors";
-/// The offsets up to which the keys are stored. An older release would advance without them.
+/// The offsets up to which the keys are stored.
 const KEYS_UNTIL: &str = "keys until";
 /// How often an idle sink stores that it is current.
 const STORED_TIME_STEP_MS: i64 = 600_000;

@@ -188,7 +188,7 @@ impl Runtime<'_> {
                 Direction::Table(section) => {
                     let (context, options) = (
                         self.context,
-                        file.meta.reader_options_from(Start::FromBeginning(0)),
+                        file.meta.reader_options(Start::FromBeginning(0)),
                     );
                     let written = Box::pin(iceberg::write_topic(self, context, section, options));
                     written.await.map(|()| Phase::Stopped)

@@ -47,9 +47,17 @@ pub(super) async fn run<'a>(
     sink: &'a dyn Sink,
 ) -> Result<Phase, Interruption> {
     let (file, context, client) = (runtime.file, runtime.context, runtime.claim.client.clone());
-    let options = file.meta.reader_options();
-    let mut reader =
-        TopicReader::open(&client, &context.topic, &options, &runtime.positions).await?;
+    let options = file
+        .meta
+        .reader_options(flow_kafka::client::Start::FromEnd(0));
+    let mut reader = TopicReader::open(
+        &client,
+        &context.topic,
+        &options,
+        &runtime.positions,
+        Default::default(),
+    )
+    .await?;
     let is_new = runtime.positions.is_empty();
     if is_new && options.start == flow_kafka::client::Start::FromEnd(0) {
         context.log("starts at the end of its topic; `meta.consumer.offset.start: beginning` would read earlier records too");

@@ -8,7 +8,7 @@ use std::time::Duration;
 use flow_connect::ErrorPolicy;
 use flow_connector_api::Record;
 use flow_connector_api::source::{Acknowledgement, Chunk, Input, Positions, Source, queue};
-use flow_connector_api::source_host::{Attachment, Host, Needed, Writes};
+use flow_connector_api::source_host::{Host, Needed, Writes};
 use flow_connector_api::table_job::{Interruption, TICK, Transforms};
 use flow_state::epoch::Epoch;
 use flow_state::{Error, clock};
@@ -96,12 +96,7 @@ pub(super) async fn run(
     };
     let failure = Cell::new(None);
     let reading = async {
-        failure.set(
-            source
-                .read_in(&host, context, positions, &output)
-                .await
-                .err(),
-        );
+        failure.set(source.read(&host, context, positions, &output).await.err());
         // The pump ends when it has committed what is queued.
         drop(output);
         std::future::pending().await
@@ -131,7 +126,7 @@ impl Pump<'_, '_> {
         let (mut snapshot_began, mut complete_at) = (None, earliest);
         loop {
             let (was_in_snapshot, started) = (input.is_in_snapshot(), Instant::now());
-            let first = timeout(TICK, input.next_attached()).await;
+            let first = timeout(TICK, input.next()).await;
             let progress = *input.progress.borrow();
             self.note_snapshot(&input).await;
             if progress.is_connected {
@@ -149,11 +144,10 @@ impl Pump<'_, '_> {
                         sleep_until(due.min(Instant::now() + INTERVAL_MIN * 5)).await;
                     }
                     earliest = Instant::now() + INTERVAL_MIN;
-                    let mut chunks =
-                        Vec::from_iter([first].into_iter().chain(input.drain_attached()));
+                    let mut chunks = Vec::from_iter([first].into_iter().chain(input.drain()));
                     self.note_snapshot(&input).await;
                     // Under a steady load, the last chunk could always be partial.
-                    let last_whole = chunks.iter().rposition(|it| !it.0.is_partial);
+                    let last_whole = chunks.iter().rposition(|it| !it.is_partial);
                     let partial = chunks.split_off(last_whole.map_or(0, |it| it + 1));
                     for chunks in [chunks, partial].into_iter().filter(|it| !it.is_empty()) {
                         self.commit(chunks).await?;
@@ -186,7 +180,7 @@ impl Pump<'_, '_> {
         let was_in_snapshot = std::mem::replace(&mut self.is_in_snapshot, input.is_in_snapshot());
         if self.is_in_snapshot && !was_in_snapshot {
             let control = self.runtime.control;
-            control.set_incomplete(Some(IN_SNAPSHOT.to_owned()));
+            control.set_incomplete(Some(IN_SNAPSHOT.into()));
             control.announce_incomplete().await;
         }
     }
@@ -274,11 +268,15 @@ impl Pump<'_, '_> {
         Ok(())
     }
 
-    async fn commit(&mut self, chunks: Vec<(Chunk, Attachment)>) -> Result<(), Interruption> {
+    async fn commit(&mut self, chunks: Vec<Chunk>) -> Result<(), Interruption> {
         let (now_ms, mut failure) = (clock::now_ms(), None);
         let mut is_partial = self.runtime.opened_at.is_some();
         let context = self.runtime.context;
-        for (mut chunk, Attachment { topics, writes }) in chunks {
+        for mut chunk in chunks {
+            let (topics, writes) = (
+                std::mem::take(&mut chunk.topics),
+                std::mem::take(&mut chunk.writes),
+            );
             let (count, mut outputs) = (chunk.records.len() + chunk.bad.len(), Vec::new());
             for (at, record) in chunk.records.into_iter().enumerate() {
                 let topic = topics.get(at).map_or(&*context.topic, |it| &**it);
@@ -317,7 +315,7 @@ impl Pump<'_, '_> {
         let is_overdue = self.is_overdue();
         self.is_split = is_partial && (self.is_split || is_overdue);
         if is_partial && is_overdue {
-            self.runtime.control.set_incomplete(Some(SPLIT.to_owned()));
+            self.runtime.control.set_incomplete(Some(SPLIT.into()));
             self.runtime.control.announce_incomplete().await;
         }
         self.write(is_partial && !is_overdue).await?;

@@ -98,7 +98,14 @@ impl Host for SourceHost<'_> {
             start: Start::FromBeginning(0),
             fetch_bytes: FETCH_BYTES,
         };
-        let reader = TopicReader::open(&self.client, topic, &options, &Positions::new()).await?;
+        let reader = TopicReader::open(
+            &self.client,
+            topic,
+            &options,
+            &Positions::new(),
+            Default::default(),
+        )
+        .await?;
         let indexes = Vec::from_iter(reader.starts.keys().copied());
         let mut history = TopicHistory {
             reader,

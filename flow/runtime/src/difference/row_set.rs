@@ -144,13 +144,6 @@ impl RowSet {
         Ok(first.transpose()?.is_some())
     }
 
-    /// Whether a stored row has the identity of these values.
-    pub(crate) fn contains(&self, values: &[Value]) -> Result<bool> {
-        let mut key = self.prefix.clone();
-        self.identity.encode(values, &mut key);
-        Ok(value(&self.store, &key)?.is_some_and(|it| Entry::decode(&it).count > 0))
-    }
-
     /// Tracks the changes from now on. Returns the prefix of those since the previous call.
     pub(super) fn track(&mut self) -> Option<Vec<u8>> {
         self.changed_prefix.replace(unused_prefix())

@@ -93,7 +93,7 @@ pub async fn group_of_unseen_job(job: &Job, defaults: &ClusterConfig) -> Result<
         let group = flink_group(&source.table).unwrap_or_else(|| client_id(&job.name));
         let history = match History::open(source, defaults).await {
             // No job has read a topic that does not exist.
-            Err(Error::Failed(_)) => continue,
+            Err(Error::Failed(_) | Error::Denied(_)) => continue,
             history => history?,
         };
         if history.marked(&group).await?.is_empty() {

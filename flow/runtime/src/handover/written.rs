@@ -68,7 +68,7 @@ pub(crate) async fn end(sink: &Sink, defaults: &ClusterConfig) -> Result<Option<
     match History::open(&source_of(sink), defaults).await {
         Ok(history) => Ok(Some(history.extents.iter().map(|it| it.retained.end).sum())),
         // The topic is created with its first record.
-        Err(Error::Failed(_)) => Ok(Some(0)),
+        Err(Error::Failed(_) | Error::Denied(_)) => Ok(Some(0)),
         Err(error) => Err(error),
     }
 }
@@ -98,7 +98,7 @@ pub(crate) fn read_source(
         for partition in 0..source.refresh()? {
             is_finished &= source.availability(partition) == Availability::Finished;
             if source.availability(partition) == Availability::Ready {
-                source.read(partition, emit)?;
+                source.read(partition, &mut &mut *emit)?;
                 has_read = true;
             }
         }

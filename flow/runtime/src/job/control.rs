@@ -28,11 +28,28 @@ pub(crate) struct Control {
     pub(crate) bad_record: watch::Sender<Option<BadRecord>>,
 
     /// Why the committed results may equal no state of the job's input.
-    pub(crate) incomplete: watch::Sender<Option<String>>,
+    pub(crate) incomplete: watch::Sender<Option<Incomplete>>,
     /// The losses by compaction that the job could neither repair nor rule out.
     pub(crate) suspected_losses: watch::Sender<Vec<String>>,
     /// How long the job's transaction has been open. After an interruption, it tells the next run.
     pub(crate) open_transaction_ms: AtomicU64,
+}
+
+/// Why the committed results may equal no state of the job's input.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Incomplete {
+    /// What the readers are told.
+    pub(crate) text: String,
+    pub(crate) has_altered_input: bool,
+}
+
+impl From<&str> for Incomplete {
+    fn from(text: &str) -> Self {
+        Self {
+            text: text.to_owned(),
+            has_altered_input: false,
+        }
+    }
 }
 
 impl Control {
@@ -40,14 +57,14 @@ impl Control {
         self.stop.load(Relaxed)
     }
 
-    pub(crate) fn set_incomplete(&self, cause: Option<String>) {
+    pub(crate) fn set_incomplete(&self, cause: Option<Incomplete>) {
         self.incomplete
             .send_if_modified(|known| std::mem::replace(known, cause) != *known);
     }
 
     /// Waits until the readers of the job's tables can see why those are incomplete.
     pub(crate) async fn announce_incomplete(&self) {
-        let cause = self.incomplete.borrow().clone();
+        let cause = self.incomplete.borrow().clone().map(|it| it.text);
         self.outputs
             .update(|it| it.caveats.incomplete = cause)
             .await;

@@ -32,7 +32,7 @@ use takeover::Request;
 pub use crate::catalog::sample::BadRecord;
 pub(crate) use connector::ConnectorJob;
 pub(crate) use context::reading_context;
-pub(crate) use control::Control;
+pub(crate) use control::{Control, Incomplete};
 pub(crate) use credentials::bind_secrets;
 pub use environment::{ConnectorOptions, Environment, cache_directory, java_program, local_policy};
 pub use name::{check_name, legal_name};
@@ -47,9 +47,12 @@ pub struct Job {
     pub name: String,
     /// What it computes.
     pub plan: Arc<Plan>,
+    /// The script's own limit of memory.
     pub memory: Option<MemoryBudget>,
     pub(crate) epoch_max: Duration,
+    /// The user's code, and what it needs to run.
     pub operators: Operators,
+    /// Whether and how it takes over from Flink.
     pub takeover: Request,
     /// What its first start may and should change of the stored job.
     pub change: ChangeFlags,
@@ -139,6 +142,7 @@ impl Job {
         }
     }
 
+    /// The definitions of the tables that its script does not declare.
     pub fn definitions(&self) -> &Definitions {
         &self.operators.bundle.tables
     }

@@ -17,7 +17,7 @@ pub fn check_name(name: &str) -> Result<String, String> {
         || !name.chars().all(is_legal)
     {
         return Err(format!(
-            "job name '{name}' must have 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' or '-', and not start with '.'; set one with --name"
+            "job name '{name}' must have 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' or '-', and not start with '.'"
         ));
     }
     Ok(name.to_owned())

@@ -90,10 +90,6 @@ impl JobStatus {
         counts
     }
 
-    pub fn lag(&self) -> u64 {
-        self.sources.iter().map(|source| source.lag).sum()
-    }
-
     /// Offsets not yet read, over all Kafka sources, if it is known.
     pub fn known_lag(&self) -> Option<u64> {
         let lags = self.sources.iter().map(|source| self.lag_of(source));
@@ -117,8 +113,7 @@ impl JobStatus {
 pub struct SourceStatus {
     /// Its table.
     pub table: String,
-    /// Offsets not yet read. Release 0.3.0 requires a number; [`JobStatus::lag_of`] says whether it
-    /// holds.
+    /// Offsets not yet read. [`JobStatus::lag_of`] says whether the number holds.
     pub lag: u64,
     /// Whether it still waits to learn where its partitions end.
     #[serde(skip_serializing_if = "std::ops::Not::not")]

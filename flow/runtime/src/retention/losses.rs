@@ -52,7 +52,7 @@ impl Losses {
                 .await
             {
                 // A job need not be allowed to read the topics that it writes.
-                Err(Error::Failed(_)) => search.is_captured = Some(false),
+                Err(Error::Failed(_) | Error::Denied(_)) => search.is_captured = Some(false),
                 result => result?,
             }
             lock(&self.0).insert(topic.to_owned(), search.clone());

@@ -68,7 +68,7 @@ pub(crate) async fn result_limits(
                 return Ok(Some(Limits::NONE));
             }
             let history = match History::open(source, defaults).await {
-                Err(Error::Failed(_)) => return Ok(Some(Limits::NONE)),
+                Err(Error::Failed(_) | Error::Denied(_)) => return Ok(Some(Limits::NONE)),
                 history => history?,
             };
             topics.extend(history.extents.into_iter().map(|it| it.partition.topic));
@@ -208,7 +208,7 @@ impl Watch {
             if needed == Limits::NONE {
                 match self.losses.notice(&self.client, topic).await {
                     // The table may have other credentials than the job.
-                    Err(Error::Failed(_)) => {}
+                    Err(Error::Failed(_) | Error::Denied(_)) => {}
                     notice => warnings.extend(notice?),
                 }
             }

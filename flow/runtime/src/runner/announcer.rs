@@ -157,7 +157,7 @@ fn summary(status: &JobStatus) -> (Phase, bool, bool) {
 pub(super) struct Announcer {
     outputs: Outputs,
     status: watch::Receiver<JobStatus>,
-    incomplete: watch::Receiver<Option<String>>,
+    incomplete: watch::Receiver<Option<crate::job::Incomplete>>,
     suspected_losses: watch::Receiver<Vec<String>>,
     /// Whether an input has changed in a way that the job cannot follow.
     pub(super) is_outdated: watch::Sender<bool>,
@@ -198,6 +198,7 @@ impl Announcer {
                     .incomplete
                     .borrow()
                     .clone()
+                    .map(|it| it.text)
                     .or_else(|| is_starting.then(|| STARTING.to_owned()));
                 let caveats = &mut state.caveats;
                 caveats.incomplete = incomplete.filter(|_| state.activity != Activity::Finished);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use flow_connector_api::table::Cut;
 use flow_state::clock;
 
-use crate::job::Control;
+use crate::job::{Control, Incomplete};
 
 /// A transaction ends in good time before the brokers' default `transaction.max.timeout.ms`.
 const OPEN_MAX: Duration = Duration::from_secs(10 * 60);
@@ -64,11 +64,11 @@ pub(super) struct Boundaries {
     /// When the last two causes have appeared, apart from that of the start.
     appeared_at: [Option<Instant>; 2],
     /// Why the last submitted epoch leaves the results incomplete.
-    pub(super) incomplete: Option<String>,
+    pub(super) incomplete: Option<Incomplete>,
 }
 
 impl Boundaries {
-    pub(super) fn new(incomplete: Option<String>) -> Self {
+    pub(super) fn new(incomplete: Option<Incomplete>) -> Self {
         Self {
             entered_at: None,
             open_max: OPEN_MAX,
@@ -97,7 +97,12 @@ impl Boundaries {
 
     /// Notes a commit. `cause` is that of the sources. Results stay incomplete until a commit
     /// `is_settled` at a state of the input.
-    pub(super) fn on_commit(&mut self, ending: Ending, cause: Option<String>, is_settled: bool) {
+    pub(super) fn on_commit(
+        &mut self,
+        ending: Ending,
+        cause: Option<Incomplete>,
+        is_settled: bool,
+    ) {
         let is_flapping = self.appeared_at[0].is_some_and(|it| it.elapsed() < FLAP_INTERVAL);
         let was_complete = self.incomplete.is_none();
         let earlier = self
@@ -106,7 +111,7 @@ impl Boundaries {
             .filter(|_| !is_settled || is_flapping);
         self.incomplete = cause
             .or(earlier)
-            .or_else(|| (ending == Ending::Split).then(|| LARGE.to_owned()));
+            .or_else(|| (ending == Ending::Split).then(|| LARGE.into()));
         if self.incomplete.is_none() {
             self.open_max = OPEN_MAX;
         } else if was_complete {
@@ -128,7 +133,7 @@ impl Boundaries {
         let cause = self
             .incomplete
             .clone()
-            .or_else(|| is_slow.then(|| LARGE.to_owned()));
+            .or_else(|| is_slow.then(|| LARGE.into()));
         if cause.is_some() || is_committed {
             control.set_incomplete(cause);
         }
@@ -176,7 +181,7 @@ mod tests {
         ] {
             boundaries.on_commit(ending, None, is_settled);
             boundaries.publish(&control, None, is_committed);
-            assert_eq!(control.incomplete.borrow().as_deref(), expected);
+            assert_eq!(*control.incomplete.borrow(), expected.map(Incomplete::from));
         }
     }
 }

@@ -81,7 +81,7 @@ impl Claimant {
             .as_ref()
             .and_then(|it| it.transaction_timeout());
         let timeout = kafka::transaction_timeout(&job.plan, &home.config)?.max(of_connector);
-        let (mut changelog, stored) = Changelog::claim_adopting(
+        let (mut changelog, stored) = Changelog::claim(
             &home.client,
             &job.name,
             self.token,

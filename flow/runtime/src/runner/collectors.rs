@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use flow_connector_api::table::Sink;
-use flow_model::{Kind, Row};
+use flow_model::Row;
 use flow_state::epoch::Epoch;
 use flow_state::{Checkpoints, LocalStore, Result};
 

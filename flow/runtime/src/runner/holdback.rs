@@ -142,7 +142,7 @@ fn is_at_risk(destination: &Destination, plan: &Plan) -> bool {
 /// Adds the remedy to the error of a sink that does not take its held rows.
 pub(super) fn refusal(error: Error) -> Error {
     match error {
-        Error::Failed(cause) => Error::Failed(format!(
+        Error::Failed(cause) | Error::Denied(cause) => Error::Failed(format!(
             "{cause}; the job has committed these rows, so let the table accept them, or start it once with --no-replay, \
              which skips those that a database or an index refuses; for a table with a key, you can also correct the script or its input and use --rebuild"
         )),

@@ -257,9 +257,14 @@ impl Inputs {
     }
 
     /// Says which source has yet to reach the present state of its table.
-    pub(super) fn incomplete(&self) -> Option<String> {
-        self.sources()
-            .find_map(|(table, it)| Some(format!("it is {} `{table}`", it.incomplete()?)))
+    pub(super) fn incomplete(&self) -> Option<crate::job::Incomplete> {
+        let (table, cause) = self
+            .sources()
+            .find_map(|(table, it)| Some((table, it.incomplete()?)))?;
+        Some(crate::job::Incomplete {
+            text: format!("it is {} `{table}`", cause.activity()),
+            has_altered_input: cause == flow_connector_api::table::Unfinished::AlteredInput,
+        })
     }
 
     /// Returns the record at which a read has failed, if that could not be decoded.
@@ -373,7 +378,7 @@ impl Inputs {
         }
 
         let mut intake = EngineIntake::new(engine, (index, &name), downstream);
-        source.read_into(partition, &mut intake)?;
+        source.read(partition, &mut intake)?;
         let (leading_row, downstream) = (intake.leading_row, intake.downstream);
         if intake.rows > 0 {
             state.activity = Activity::Active;
@@ -584,7 +589,13 @@ mod tests {
                 INSERT INTO u {query}",
                 sink.replace("'t'", "'u'")
             );
-            let plan = flow_sql::plan(&script, flow_model::Zone::UTC, &connectors::BuiltIn);
+            let plan = flow_sql::plan(
+                &script,
+                flow_model::Zone::UTC,
+                &connectors::BuiltIn,
+                None,
+                None,
+            );
             assert_eq!(shows_old_rows(&plan.unwrap(), 0), expected, "{script}");
         }
     }

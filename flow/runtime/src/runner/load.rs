@@ -125,7 +125,8 @@ mod tests {
     fn a_slow_sink_back_pressures_what_feeds_it_and_commits_everything() {
         let script = "CREATE TABLE t (k INT) WITH ('connector' = 'datagen');
             SELECT k FROM t; SELECT COUNT(*) FROM t;";
-        let plan = Arc::new(flow_sql::plan(script, flow_model::Zone::UTC, &BuiltIn).unwrap());
+        let plan =
+            Arc::new(flow_sql::plan(script, flow_model::Zone::UTC, &BuiltIn, None, None).unwrap());
         let sink = |index| {
             plan.nodes
                 .iter()

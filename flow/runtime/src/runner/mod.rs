@@ -86,11 +86,12 @@ pub const STACK_BYTES: usize = 32 << 20;
 
 /// A job on a thread of its own.
 pub struct RunningJob {
+    /// Setting it makes the job commit and end.
     pub stop: Arc<AtomicBool>,
     status: watch::Receiver<JobStatus>,
     upgrade: watch::Receiver<Option<UpgradeStatus>>,
     warnings: Warnings,
-    incomplete: watch::Receiver<Option<String>>,
+    incomplete: watch::Receiver<Option<crate::job::Incomplete>>,
     suspected_losses: watch::Receiver<Vec<String>>,
     caveats: watch::Receiver<Caveats>,
     bad_record: watch::Receiver<Option<BadRecord>>,
@@ -100,17 +101,8 @@ pub struct RunningJob {
 }
 
 impl RunningJob {
-    /// Starts or resumes a job.
-    pub fn start(job: Job, environment: Environment) -> Result<Self> {
-        Self::start_from(None, job, environment)
-    }
-
     /// Starts or resumes a job with the store of its standby, if this process has one.
-    pub fn start_from(
-        standby: Option<LocalStore>,
-        job: Job,
-        environment: Environment,
-    ) -> Result<Self> {
+    pub fn start(standby: Option<LocalStore>, job: Job, environment: Environment) -> Result<Self> {
         // A program that embeds the worker may have no subscriber.
         crate::log::start()?;
         environment.connectors.share_secrets();
@@ -192,9 +184,12 @@ impl RunningJob {
         all
     }
 
-    /// Says why the committed results may equal no state of the job's input, as during a backfill.
-    pub fn incomplete(&self) -> Option<String> {
-        self.incomplete.borrow().clone()
+    /// Whether the results are incomplete because a column or a key of an input was altered.
+    pub fn has_altered_input(&self) -> bool {
+        self.incomplete
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| it.has_altered_input)
     }
 
     /// Returns the losses by compaction that the job could neither repair nor rule out.
@@ -286,7 +281,9 @@ impl Runner {
     /// Runs the job. If its new version cannot take over, the previous one goes on.
     fn run_or_fall_back(&mut self) -> Result<Phase> {
         let cause = match self.run_with_restarts() {
-            Err(Error::Failed(cause) | Error::Row(_, cause)) if self.job.previous.is_some() => {
+            Err(Error::Failed(cause) | Error::Denied(cause) | Error::Row(_, cause))
+                if self.job.previous.is_some() =>
+            {
                 cause
             }
             result => return result,
@@ -349,7 +346,7 @@ impl Runner {
                     .control
                     .status
                     .send_modify(|status| status.phase = Phase::Starting);
-                if let Err(Error::Failed(cause)) = &result {
+                if let Err(Error::Failed(cause) | Error::Denied(cause)) = &result {
                     tracing::warn!(
                         "the previous version of job '{}' does not run: {cause}",
                         runner.job.name
@@ -504,7 +501,9 @@ impl Runner {
                 .run(&context, &self.control)
         });
         result.map_err(|error| match error {
-            Error::Failed(cause) if store.is_damaged() => Error::Interrupted(cause),
+            Error::Failed(cause) | Error::Denied(cause) if store.is_damaged() => {
+                Error::Interrupted(cause)
+            }
             other => other,
         })
     }
@@ -548,12 +547,7 @@ impl Runner {
     }
 
     /// Plans the start. This comes before the claim, so that a refused job fences no runner.
-    fn plan_change(
-        &mut self,
-        home: &Cluster,
-        context: &Context,
-        memory: MemoryBudget,
-    ) -> Result<Change> {
+    fn plan_change(&mut self, home: &Cluster, context: &Context) -> Result<Change> {
         context
             .runtime
             .block_on(self.claimant.check_not_replaced(home, &self.job.name))?;
@@ -647,7 +641,9 @@ impl Runner {
             self.upgrade(change, home, context, memory).run(&tables)
         };
         match attempt() {
-            Err(Error::Failed(cause) | Error::Row(_, cause)) => Ok(Err(cause)),
+            Err(Error::Failed(cause) | Error::Denied(cause) | Error::Row(_, cause)) => {
+                Ok(Err(cause))
+            }
             result => result.map(Ok),
         }
     }
@@ -692,7 +688,7 @@ impl Runner {
     ) -> Result<(Arc<LocalStore>, Changelog, Manifest)> {
         let runtime = &context.runtime;
         self.start_over(home, context)?;
-        let mut change = self.plan_change(home, context, memory)?;
+        let mut change = self.plan_change(home, context)?;
         let results = match (change.has_stored(), change.needs_switch()) {
             (false, _) => Results::None,
             (true, false) => Results::Kept,
@@ -702,7 +698,7 @@ impl Runner {
         if change.needs_switch() {
             self.upgrade(change, home, context, memory).run(&tables)?;
             self.job.previous = None;
-            change = self.plan_change(home, context, memory)?;
+            change = self.plan_change(home, context)?;
             assert!(
                 !change.needs_switch(),
                 "a version continues from its own state"

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use flow_state::epoch::Epoch;
 use flow_state::{Error, LocalStore, Result};
 use thalweg_client::Producer;
+use thalweg_model::compression::Compression;
 
 use super::draft::Setting;
 use crate::change::Change;
@@ -55,7 +56,11 @@ impl<'a> Staging<'a> {
 
     /// `mirror` is the store of the old version, if that runs in this process.
     pub(super) fn send(&mut self, epoch: &Epoch, mirror: Option<&LocalStore>) -> Result<()> {
-        let batches = compacted::batches(&state_partition(&self.setting.job.name), epoch.state());
+        let batches = compacted::batches(
+            &state_partition(&self.setting.job.name),
+            epoch.state(),
+            Compression::None,
+        );
         self.setting
             .context
             .runtime

@@ -96,7 +96,7 @@ impl Switch<'_> {
         runtime.block_on(self.changelog.commit_manifest(stale))?;
         let mut sinks = match self.write_all(draft, &mut last) {
             Ok(sinks) => sinks,
-            Err(error @ (Error::Failed(_) | Error::Stopped)) => {
+            Err(error @ (Error::Failed(_) | Error::Denied(_) | Error::Stopped)) => {
                 runtime.block_on(self.changelog.abort())?;
                 if !self.has_effects {
                     runtime.block_on(self.changelog.commit_manifest(interim_manifest(change)))?;

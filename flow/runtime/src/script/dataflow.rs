@@ -73,7 +73,7 @@ impl Script {
     pub(super) fn plan_dataflow(&self, name: Option<&str>) -> Result<Job> {
         let dataflow = self.parse_dataflow(&mut Bundled(&mut self.bundle.clone(), None))?;
         let name = name.map_or_else(|| crate::job::legal_name(&dataflow.name), str::to_owned);
-        let plan = dataflow.plan_with(&flow_state::names::state_prefix(&name));
+        let plan = dataflow.plan(&flow_state::names::state_prefix(&name));
         let mut job = self.job(plan, Some(&name))?;
         job.operators.dataflow = Some(Arc::new(dataflow));
         Ok(job)

@@ -198,7 +198,7 @@ impl Script {
             }
             match live.find(schema, name, Access::Read, Sampling::Again(bad_record)) {
                 // The name has become ambiguous, which does not concern a job that knows the topic.
-                Err(flow_state::Error::Failed(_)) => Ok(None),
+                Err(flow_state::Error::Failed(_) | flow_state::Error::Denied(_)) => Ok(None),
                 Err(error) => Err(error),
                 Ok(Some(Found::Table(table))) => Ok(Some(table)),
                 Ok(Some(Found::View(_)) | None) => Ok(None),
@@ -296,7 +296,14 @@ mod tests {
         let script = "CREATE TABLE t (n INT) WITH ('connector' = 'datagen');
             CREATE TABLE u (n INT) WITH ('connector' = 'blackhole');
             INSERT INTO u SELECT n FROM t";
-        let plan = flow_sql::plan(script, flow_model::Zone::UTC, &crate::script::BuiltIn).unwrap();
+        let plan = flow_sql::plan(
+            script,
+            flow_model::Zone::UTC,
+            &crate::script::BuiltIn,
+            None,
+            None,
+        )
+        .unwrap();
         for (data_type, keeps_width, follows) in [
             (DataType::BigInt, false, true),
             (DataType::BigInt, true, false),

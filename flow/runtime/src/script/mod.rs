@@ -105,6 +105,7 @@ impl Script {
         }
     }
 
+    /// The time zone that applies unless the script sets one.
     pub fn default_zone(&self) -> Result<Zone, String> {
         Zone::parse(&self.zone).ok_or_else(|| format!("unknown time zone '{}'", self.zone))
     }
@@ -169,15 +170,14 @@ impl Script {
             catalog: Arc::clone(catalog) as Arc<dyn flow_sql::Catalog>,
             result_table,
         };
-        let plan =
-            flow_sql::plan_in_cluster(&self.text, zone, &BuiltIn, Some(&functions), Some(cluster))
-                .map_err(|errors| {
-                    errors
-                        .iter()
-                        .map(|error| format!("{file}:{error}"))
-                        .collect::<Vec<_>>()
-                        .join("\n")
-                })?;
+        let plan = flow_sql::plan(&self.text, zone, &BuiltIn, Some(&functions), Some(cluster))
+            .map_err(|errors| {
+                errors
+                    .iter()
+                    .map(|error| format!("{file}:{error}"))
+                    .collect::<Vec<_>>()
+                    .join("\n")
+            })?;
         if plan.sinks.is_empty() {
             return Err(format!("{file}: the script has no INSERT or SELECT statement").into());
         }
@@ -221,7 +221,7 @@ impl Script {
         let name = self.job_name(name, plan.settings.name.as_deref());
         bind_secrets(&mut plan, &name);
         Ok(Job {
-            name: check_name(&name)?,
+            name: check_name(&name).map_err(|cause| cause + "; set one with --name")?,
             takeover: Request::of(&plan.settings).map_err(|cause| format!("{file}: {cause}"))?,
             flink_jobs: flow_sql::outline(&self.text).flink_jobs,
             plan: Arc::new(plan),

@@ -59,18 +59,8 @@ impl Script {
     ///
     /// A job keeps the definitions that it had, unless the script has changed so that it needs the
     /// current ones. Without `inspection`, none of the script's code runs.
+    /// A job that starts from a savepoint gets the definitions in it.
     pub fn resolve(
-        &mut self,
-        name: Option<&str>,
-        purpose: Purpose,
-        inspection: Option<&Inspection>,
-        cluster: impl FnOnce() -> Result<Arc<LiveCatalog>>,
-    ) -> Result<Job> {
-        self.resolve_from(None, name, purpose, inspection, cluster)
-    }
-
-    /// Works as [`Self::resolve`]. A job that starts from a savepoint gets the definitions in it.
-    pub fn resolve_from(
         &mut self,
         savepoint: Option<&str>,
         name: Option<&str>,

@@ -16,6 +16,7 @@ use flow_state::names::{client_id, outbox_prefix, state_prefix, topic_name};
 use flow_state::{Claims, Error, LocalStore, MemoryBudget, Position, Result, from_json, to_json};
 use thalweg_client::{Batch, Client, FetchError, Offsets, Producer, TopicPartition};
 use thalweg_model::Uuid;
+use thalweg_model::compression::Compression;
 
 use super::compacted::{self, CompactedMap, SEGMENT_BYTES, delete_topic};
 use super::groups::{ForeignGroups, GroupReporter, still_runs};
@@ -110,16 +111,6 @@ pub(crate) async fn read_manifest_and_staged(
     Ok((manifest, staged.into_iter().flat_map(|it| it.0).collect()))
 }
 
-/// Returns the first part of the [generation](Changelog::generation) of a job that has run.
-pub(crate) async fn read_state_id(client: &Arc<Client>, job: &str) -> Result<String> {
-    let topic = client
-        .find_topic(&topic_name(job))
-        .await?
-        .ok_or(Error::Fenced)?;
-    let stored = read_control(client, job).await?.get(STATE_ID_KEY)?;
-    Ok(stored.unwrap_or_else(|| topic.id.to_string()))
-}
-
 /// What the stored state of a job belongs to, if it has any.
 pub async fn read_manifest(client: &Arc<Client>, job: &str) -> Result<Option<Manifest>> {
     read_control(client, job).await?.get(MANIFEST_KEY)
@@ -197,7 +188,7 @@ async fn has_committed(client: &Client, job: &str) -> Result<bool> {
     match offsets.await {
         // The transactional id is unknown, or the job's tables name their groups and it has no
         // right on this one.
-        Err(Error::Failed(_)) => Ok(false),
+        Err(Error::Failed(_) | Error::Denied(_)) => Ok(false),
         offsets => Ok(!offsets?.is_empty()),
     }
 }
@@ -231,7 +222,7 @@ pub(crate) async fn discard(client: &Arc<Client>, job: &str) -> Result<()> {
 
 /// What a runner has done before a claim.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Succession {
+pub struct Succession {
     /// The offset from which it has staged the states of its version.
     pub(crate) adopted: Option<i64>,
     /// Whether it has owned the job, and so must not take it from another runner.
@@ -283,27 +274,6 @@ impl Changelog {
     /// Fences the previous runner and records `owner` and `tables`. Also returns the manifest that
     /// the previous runner left.
     pub async fn claim(
-        client: &Arc<Client>,
-        job: &str,
-        owner: u64,
-        tables: &PublishedTables,
-        transaction_timeout: Option<Duration>,
-        foreign_groups: ForeignGroups,
-    ) -> Result<(Self, Option<Manifest>)> {
-        Self::claim_adopting(
-            client,
-            job,
-            owner,
-            tables,
-            transaction_timeout,
-            foreign_groups,
-            Succession::default(),
-        )
-        .await
-    }
-
-    /// As [`Self::claim`], for a runner that has claimed the job before or has staged states.
-    pub(crate) async fn claim_adopting(
         client: &Arc<Client>,
         job: &str,
         owner: u64,
@@ -534,8 +504,12 @@ impl Changelog {
 
     /// Adds the state of an epoch to the open transaction, and not to the local store.
     pub(crate) async fn send_state(&mut self, epoch: &Epoch) -> Result<()> {
-        self.send(compacted::batches(&self.state, epoch.state()))
-            .await
+        self.send(compacted::batches(
+            &self.state,
+            epoch.state(),
+            Compression::None,
+        ))
+        .await
     }
 
     /// Adds the tables to publish to the open transaction.
@@ -578,7 +552,11 @@ impl Changelog {
             return Err(still_runs(&group));
         }
 
-        batches.extend(compacted::batches(&self.state, epoch.state()));
+        batches.extend(compacted::batches(
+            &self.state,
+            epoch.state(),
+            Compression::None,
+        ));
         if let Some(manifest) = self
             .pending_manifest
             .take_if(|_| has_results || self.has_earlier_results)
@@ -586,6 +564,7 @@ impl Changelog {
             batches.extend(compacted::batches(
                 &self.control,
                 [(MANIFEST_KEY.as_bytes(), Some(&to_json(&manifest)[..]))],
+                Compression::None,
             ));
         }
         self.committed_bytes = batches.iter().map(|(_, batch)| batch.size()).sum();
@@ -601,6 +580,7 @@ impl Changelog {
             batches.extend(compacted::batches(
                 &self.state,
                 std::mem::take(&mut self.ends).state(),
+                Compression::None,
             ));
             let ends = self.producer.send(batches).await?;
             self.check_not_truncated()?;
@@ -693,7 +673,7 @@ async fn append(
 ) -> Result<i64> {
     let entries = records.iter().map(|(key, value)| (*key, Some(*value)));
     let ends = producer
-        .send(compacted::batches(partition, entries))
+        .send(compacted::batches(partition, entries, Compression::None))
         .await?;
     ends.get(partition)
         .copied()

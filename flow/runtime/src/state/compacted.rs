@@ -93,14 +93,6 @@ pub fn check_policy(topic: &str, configs: &BTreeMap<String, String>) -> Result<(
 pub fn batches<'a>(
     partition: &TopicPartition,
     entries: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
-) -> Vec<(TopicPartition, Batch)> {
-    compressed_batches(partition, entries, Compression::None)
-}
-
-/// As [`batches`], with a codec.
-pub fn compressed_batches<'a>(
-    partition: &TopicPartition,
-    entries: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     codec: Compression,
 ) -> Vec<(TopicPartition, Batch)> {
     let mut writer = BatchWriter::new(BATCH_BYTES_MAX);

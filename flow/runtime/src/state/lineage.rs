@@ -109,7 +109,7 @@ pub(crate) struct StateRecord {
 
 impl StateRecord {
     /// Splits the name into the sink's table, and the kind and key of the operator.
-    pub(super) fn name_parts(&self) -> (&str, &str) {
+    pub(crate) fn name_parts(&self) -> (&str, &str) {
         self.name.split_once('/').unwrap_or(("", &self.name))
     }
 

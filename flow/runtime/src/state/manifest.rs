@@ -9,9 +9,8 @@ use flow_plan::Plan;
 use flow_state::Result;
 use serde::{Deserialize, Serialize};
 
-use super::lineage::{Lineage, Origins, Prefix, SinkRecord, SourceRecord, StateRecord};
+use super::lineage::{Lineage, Prefix};
 use super::matching::{Fate, Matching, Scope, Treatment};
-use super::shape::Shape;
 use super::tables::PublishedTables;
 use super::version::Version;
 
@@ -33,14 +32,14 @@ const FORMAT: u32 = 5;
 pub struct Manifest {
     format: u32,
     /// Topics or paths by source.
-    sources: BTreeMap<String, String>,
-    sinks: BTreeSet<String>,
-    states: BTreeSet<State>,
+    pub(crate) sources: BTreeMap<String, String>,
+    pub(crate) sinks: BTreeSet<String>,
+    pub(crate) states: BTreeSet<StoredState>,
     /// Key prefixes of states that earlier versions had.
     pub(crate) dropped: BTreeSet<Prefix>,
     /// Key prefixes of states that were added when the job had already read rows.
     #[serde(default)]
-    mid_stream: BTreeSet<Prefix>,
+    pub(crate) mid_stream: BTreeSet<Prefix>,
     /// Whether watermarks are `on-event` unless a table says otherwise, as they were in format 1.
     #[serde(default)]
     defaults_to_on_event: bool,
@@ -60,23 +59,13 @@ pub struct Manifest {
 
 /// The name, schema and key prefix of one operator's state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct State {
-    name: String,
-    schema: String,
-    prefix: Prefix,
+pub(crate) struct StoredState {
+    pub(crate) name: String,
+    pub(crate) schema: String,
+    pub(crate) prefix: Prefix,
 }
 
 impl Manifest {
-    /// Describes a plan.
-    pub fn of(plan: &Plan) -> Self {
-        let version = Version {
-            plan: Arc::new(plan.clone()),
-            script: None,
-            code: BTreeMap::new(),
-        };
-        Self::of_job(version, &Definitions::new(), None)
-    }
-
     /// Describes a job with the definitions of its undeclared tables. `ends` are the input and the
     /// output of a connector file.
     pub(crate) fn of_job(
@@ -98,7 +87,7 @@ impl Manifest {
                 .map(|sink| location(&sink.table))
                 .collect(),
             states: states
-                .map(|it| State {
+                .map(|it| StoredState {
                     name: it.name,
                     schema: it.schema,
                     prefix: it.prefix,
@@ -320,7 +309,7 @@ impl Manifest {
     pub(crate) fn set_lineage(&mut self, lineage: Lineage) {
         let states = lineage.states.iter().cloned();
         self.states = states
-            .map(|it| State {
+            .map(|it| StoredState {
                 name: it.name,
                 schema: it.schema,
                 prefix: it.prefix,
@@ -350,81 +339,6 @@ impl Manifest {
             .retain(|prefix| self.states.iter().all(|it| it.prefix != *prefix));
         self.defaults_to_on_event |= stored.format == 1 || stored.defaults_to_on_event;
         self
-    }
-
-    /// Returns the lineage, or what can be inferred of it from the tables that the job has
-    /// `published`, and from the names in a later `plan`.
-    pub(crate) fn lineage_for(&self, plan: &Plan, published: &PublishedTables) -> Lineage {
-        if let Some(lineage) = &self.lineage {
-            return lineage.clone();
-        }
-        let mut lineage = Lineage::default();
-        for (index, (id, place)) in self.sources.iter().enumerate() {
-            let record = SourceRecord {
-                index: Some(index),
-                table: id
-                    .rsplit_once('#')
-                    .map_or(&**id, |(table, _)| table)
-                    .to_owned(),
-                location: place.clone(),
-                origins: Origins::Unknown,
-                ..SourceRecord::default()
-            };
-            lineage.sources.insert(id.clone(), record);
-        }
-
-        let mut places = BTreeMap::from_iter(
-            plan.sinks
-                .iter()
-                .map(|it| (&*it.table.name, location(&it.table))),
-        );
-        let mut removed = self.sinks.clone();
-        removed.retain(|place| !places.values().any(|it| it == place));
-        lineage.sinks = self
-            .sinks
-            .iter()
-            .map(|it| {
-                (
-                    it.clone(),
-                    SinkRecord {
-                        is_unverified: true,
-                        sources: self.sources.keys().cloned().collect(),
-                        ..SinkRecord::default()
-                    },
-                )
-            })
-            .collect();
-        for (name, table) in published {
-            let place = format!("topic '{}'", table.topic().unwrap_or_default());
-            let writers = published.values().filter(|it| it.topic() == table.topic());
-            if let (Some(record), 1) = (lineage.sinks.get_mut(&place), writers.count()) {
-                record.shape = Some(Shape(table.clone()));
-            }
-            places.insert(name, place);
-        }
-
-        for State {
-            name,
-            schema,
-            prefix,
-        } in self.states.iter().cloned()
-        {
-            let is_mid_stream = self.mid_stream.contains(&prefix);
-            let mut record = StateRecord {
-                name,
-                schema,
-                prefix,
-                is_mid_stream,
-                ..StateRecord::default()
-            };
-            record.sinks = match places.get(record.name_parts().0) {
-                Some(place) => [place.clone()].into(),
-                None if removed.is_empty() => self.sinks.clone(),
-                None => removed.clone(),
-            };
-            lineage.states.push(record);
-        }
-        lineage
     }
 
     fn conflict_of_tables(&self, stored: &Self) -> Option<String> {

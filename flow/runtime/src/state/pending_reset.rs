@@ -6,6 +6,7 @@ use flow_state::names::reset_topic;
 use flow_state::{Result, to_json};
 use serde::{Deserialize, Serialize};
 use thalweg_client::{Client, Producer, TopicPartition};
+use thalweg_model::compression::Compression;
 
 use super::compacted::{self, CompactedMap, SEGMENT_BYTES, delete_topic};
 use super::manifest::Manifest;
@@ -43,7 +44,11 @@ impl PendingReset {
     pub(crate) async fn store(&self, client: &Arc<Client>, job: &str) -> Result<()> {
         let partition = partition(job);
         compacted::ensure_topic(client, &partition.topic, 1, SEGMENT_BYTES).await?;
-        let batches = compacted::batches(&partition, [(KEY.as_bytes(), Some(&to_json(self)[..]))]);
+        let batches = compacted::batches(
+            &partition,
+            [(KEY.as_bytes(), Some(&to_json(self)[..]))],
+            Compression::None,
+        );
         let mut producer = Producer::idempotent(Arc::clone(client)).await?;
         producer.send(batches).await?;
         Ok(())

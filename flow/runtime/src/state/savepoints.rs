@@ -10,6 +10,7 @@ use flow_state::names::{program, savepoint_prefix};
 use flow_state::{LocalStore, MemoryBudget, Position, Result, to_json};
 use serde::{Deserialize, Serialize};
 use thalweg_client::{Client, Producer, TopicPartition};
+use thalweg_model::compression::Compression;
 
 use super::compacted::{self, CompactedMap, SEGMENT_BYTES, delete_topic};
 use super::lineage::Positions;
@@ -207,7 +208,7 @@ impl Writer {
             .map(|(key, value)| (&key[..], Some(&value[..])));
         let ends = self
             .producer
-            .send(compacted::batches(&partition, entries))
+            .send(compacted::batches(&partition, entries, Compression::None))
             .await?;
         if ends
             .get(&partition)
@@ -241,6 +242,7 @@ impl Writer {
             .send(compacted::batches(
                 &partition,
                 [(DESCRIPTION_KEY.as_bytes(), Some(&json[..]))],
+                Compression::None,
             ))
             .await?;
         Ok(description)

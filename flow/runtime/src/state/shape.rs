@@ -11,7 +11,7 @@ use super::tables::PublishedTable;
 
 /// The columns, the key and the formats of a sink, without addresses and credentials.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Shape(pub(super) PublishedTable);
+pub(crate) struct Shape(pub(crate) PublishedTable);
 
 impl std::fmt::Debug for Shape {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

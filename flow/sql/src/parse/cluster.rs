@@ -9,9 +9,13 @@ use crate::{NewColumn, Result, fail, length};
 
 /// The `CREATE TABLE … AS` or `CREATE MATERIALIZED VIEW` of a script.
 pub struct DefiningQuery {
+    /// The table's name.
     pub table: String,
+    /// Whether the statement says `MATERIALIZED VIEW`.
     pub is_materialized_view: bool,
+    /// The text of the whole statement.
     pub statement: String,
+    /// The text of its query.
     pub query: String,
     /// The options and the hints that the statement has.
     pub options: Vec<Options>,

@@ -222,9 +222,8 @@ impl Parser {
         let is_known = is_built_in(&upper) || is_declared(&upper);
         self.skip_parentheses();
         // `name (columns) AS (query)` is part of WITH.
-        (!is_known && !self.is("AS (")).then(|| SqlError {
-            position: name.position,
-            message: format!("function {upper} is not supported"),
+        (!is_known && !self.is("AS (")).then(|| {
+            crate::ErrorKind::Other.at(name.position, format!("function {upper} is not supported"))
         })
     }
 

@@ -11,7 +11,7 @@ use super::graph::Named;
 use super::rewrite::{as_column, columns_of, conjuncts, factored, renumber};
 use super::{Planner, unknown};
 use crate::ast::{Name, OTHER_CAST, Term, TermKind, VERBATIM, Window};
-use crate::{At, Result, fail};
+use crate::{At, ErrorKind, Result, fail};
 
 /// After `GROUP BY`, input columns are numbered from here until they are matched with a key.
 pub(super) const UNGROUPED: usize = 1 << 30;
@@ -215,7 +215,8 @@ impl Scope {
     }
 
     pub(super) fn named(&self, name: &Name) -> Result<Expr> {
-        self.find(None, &name.text).at(name.position)
+        self.find(None, &name.text)
+            .map_err(|cause| ErrorKind::Name.at(name.position, cause))
     }
 
     pub(super) fn grouped(&self, expr: &Expr, position: Position) -> Result<Expr> {
@@ -236,10 +237,8 @@ impl Scope {
             .iter()
             .find(|binding| as_column(&binding.expr) == Some(column))
             .map_or("", |binding| &binding.name);
-        fail(
-            position,
-            format!("column `{name}` is neither in GROUP BY nor inside an aggregate"),
-        )
+        let message = format!("column `{name}` is neither in GROUP BY nor inside an aggregate");
+        Err(ErrorKind::Name.at(position, message))
     }
 }
 
@@ -376,11 +375,12 @@ impl Planner<'_> {
             position,
         } = term;
         self.cluster.has_bare_field |= scope.is_bare_field(term);
+        let of_name = |cause| ErrorKind::Name.at(*position, cause);
         match kind {
             TermKind::Literal(literal) => Ok((**literal).clone()),
-            TermKind::Name(name) => scope.find(None, name),
+            TermKind::Name(name) => Ok(scope.find(None, name).map_err(of_name)?),
             TermKind::Member(name) => match scope.find_qualified(&args[0], name) {
-                Some(found) => found,
+                Some(found) => Ok(found.map_err(of_name)?),
                 None => {
                     let row = self.resolve(scope, &args[0])?;
                     if self.is_unknown(&row) {

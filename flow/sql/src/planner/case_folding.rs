@@ -12,10 +12,7 @@ use super::stored_views::FOLDED_DEPTH_MAX;
 use super::subquery::Subquery;
 use crate::ast::{Query, TableRef};
 use crate::parse::Parser;
-use crate::{Result, fail};
-
-/// After one of these errors PostgreSQL has no result, so the query means what it does as written.
-const OF_NAMES: [&str; 3] = ["does not exist", "is ambiguous", "is neither in GROUP BY"];
+use crate::{ErrorKind, Result, fail};
 
 /// What the two readings of a query need to know.
 #[derive(Clone, Default)]
@@ -113,7 +110,7 @@ impl Planner<'_> {
         folded.order.truncate(query.order.len());
         second.cluster.reading.is_folded = true;
         let mut planned = match second.subquery(&folded, None) {
-            Err(error) if OF_NAMES.iter().any(|it| error.message.contains(it)) => {
+            Err(error) if error.kind == ErrorKind::Name => {
                 return Ok(written);
             }
             other => other?,

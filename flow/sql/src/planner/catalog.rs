@@ -8,7 +8,7 @@ use super::inherited_order::Sorted;
 use super::result_table::Star;
 use super::views::View;
 use crate::ast::{ColumnDefinition, Declared, Like, Name, Object, TableDefinition};
-use crate::{Access, At, DERIVED_KEY, Outcome, Result, UNTYPED_FIELDS, fail};
+use crate::{Access, At, DERIVED_KEY, ErrorKind, Outcome, Result, UNTYPED_FIELDS, fail};
 
 /// What a name in the script's catalog stands for.
 #[derive(Clone)]
@@ -85,8 +85,12 @@ impl Planner<'_> {
         let local = self.local(name).map(|it| Entry::Rows(it.1));
         local
             .or_else(|| self.catalog.get(&path).cloned())
-            .ok_or_else(|| format!("table or view `{path}` does not exist"))
-            .at(name.position)
+            .ok_or_else(|| {
+                ErrorKind::Name.at(
+                    name.position,
+                    format!("table or view `{path}` does not exist"),
+                )
+            })
     }
 
     pub(super) fn definition(&self, name: &Name) -> Result<TableDefinition> {

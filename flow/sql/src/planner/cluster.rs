@@ -440,6 +440,7 @@ impl Planner<'_> {
             let invalid = |error: SqlError| SqlError {
                 position: name.position,
                 message: format!("the definition of `{path}` is invalid: {error}"),
+                ..error
             };
             let mut definition = definition_of(&text, name.position).map_err(invalid)?;
             if self.cluster.prefers_typed

@@ -15,9 +15,9 @@ use super::rewrite::{renumber, truth, unify};
 use super::standard::{column_name, named_choice, with_named_groups};
 use super::subquery::{Subquery, correlation_columns};
 use crate::ast::{Body, Order, Query, Select, TableRef, Term, TermKind};
-use crate::{At, Result, fail};
+use crate::{At, ErrorKind, Result};
 
-pub(super) const UNBOUNDED_SORT: &str =
+const UNBOUNDED_SORT: &str =
     "in a stream, ORDER BY needs a LIMIT or must start with an ascending time attribute";
 
 /// Gives each column the common type of all rows.
@@ -130,10 +130,8 @@ impl Planner<'_> {
                 Some(column)
                     if self.cluster.reading.is_folded && is_ambiguous(&items[..width], term) =>
                 {
-                    return fail(
-                        term.position,
-                        format!("column `{}` is ambiguous", items[column].0),
-                    );
+                    let message = format!("column `{}` is ambiguous", items[column].0);
+                    return Err(ErrorKind::Name.at(term.position, message));
                 }
                 Some(column) => column,
                 None => {
@@ -214,9 +212,9 @@ impl Planner<'_> {
                     .time(node, first.column)
                     .ok()
                     .filter(|_| !first.descending && !self.node(node).updates);
-                let time = time
-                    .ok_or(UNBOUNDED_SORT)
-                    .at(query.order[0].term.position)?;
+                let time = time.ok_or_else(|| {
+                    ErrorKind::UnboundedSort.at(query.order[0].term.position, UNBOUNDED_SORT)
+                })?;
                 if time.clock != Clock::Processing {
                     node = self.sort(node, Vec::new(), Some(time), order.clone());
                 }

@@ -5,9 +5,8 @@ use super::catalog::Entry;
 use super::cluster::Rules;
 use super::inherited_order::Sorted;
 use super::namespace::Namespaces;
-use super::select::UNBOUNDED_SORT;
 use crate::ast::{Name, Query};
-use crate::{Result, fail};
+use crate::{ErrorKind, Result, fail};
 
 /// A declared view, with its latest plan.
 #[derive(Clone)]
@@ -31,7 +30,7 @@ impl Planner<'_> {
     /// Plans the query of a view, whose rows have no order. Flink accepts an order until the view is read.
     pub(super) fn unordered(&mut self, query: &mut Query) -> Result<usize> {
         match self.query(query) {
-            Err(error) if error.message == UNBOUNDED_SORT && query.limit.is_none() => {
+            Err(error) if error.kind == ErrorKind::UnboundedSort && query.limit.is_none() => {
                 query.order.clear();
                 self.query(query)
             }

@@ -191,18 +191,9 @@ impl Process {
         Ok(self.ask(CLASSIFY, question, files, settings)? == [1])
     }
 
-    /// Loads a function from these jars or Python files, and asks it for its types.
+    /// Loads a function from these jars or Python files, and asks it for its types, and an aggregate
+    /// function also for its accumulators.
     pub fn describe(
-        &mut self,
-        question: &Question,
-        files: &[&str],
-        settings: &Settings,
-    ) -> Result<Signature, Failure> {
-        Ok(self.describe_fully(question, files, settings)?.0)
-    }
-
-    /// As [`Self::describe`], with what an aggregate function says about its accumulators.
-    pub fn describe_fully(
         &mut self,
         question: &Question,
         files: &[&str],

@@ -94,7 +94,7 @@ impl ScriptFile {
                 false => LiveCatalog::new(cluster, None),
             })
         };
-        let job = script.resolve_from(
+        let job = script.resolve(
             self.restored.as_deref(),
             self.name.as_deref(),
             purpose,

@@ -124,7 +124,7 @@ async fn run_until(
     };
     let started = clock::now();
     let announcement = Announcement::start(&job, &environment);
-    let running = RunningJob::start(job, environment)?;
+    let running = RunningJob::start(None, job, environment)?;
     let stop = async {
         shutdown.await;
         running.stop();

@@ -71,7 +71,10 @@ pub(super) async fn execute(command: SavepointCommand, connection: &Connection) 
                     (planned.transpose()?, script)
                 }
             };
-            let bytes = match (savepoint::take(&savepoint, planned, &home), deployed) {
+            let bytes = match (
+                savepoint::take(&savepoint, planned, &home, &|text| tracing::warn!("{text}")),
+                deployed,
+            ) {
                 (Err(lack), Some(script)) if secrets::is_missing(&lack) => {
                     ask(
                         &home.client,

@@ -232,8 +232,8 @@ async fn find_home(
 }
 
 fn send_as_written(options: &SubmitOptions, script: &Script, name: &str) -> Result<()> {
-    let statements = flow_sql::split_with_positions(&script.text)
-        .map_err(|error| format!("{}:{error}", script.file))?;
+    let statements =
+        flow_sql::split(&script.text).map_err(|error| format!("{}:{error}", script.file))?;
     let stem = options
         .script
         .file
@@ -352,6 +352,7 @@ impl Handover<'_> {
             &tables,
             None,
             ForeignGroups::default(),
+            Default::default(),
         );
         let (mut changelog, _) = claim.await?;
         let directory =

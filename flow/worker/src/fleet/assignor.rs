@@ -57,15 +57,13 @@ impl Role {
 struct Member {
     runnable: Runnable,
     owned: Names,
-    /// None for a worker of a release that cannot follow changelogs.
-    copies: Option<Copies>,
-    #[serde(default)]
+    copies: Copies,
     keeps_standbys: bool,
 }
 
 impl Member {
     fn warmth(&self, job: &str) -> Option<Warmth> {
-        self.copies.as_ref()?.get(job).copied()
+        self.copies.get(job).copied()
     }
 }
 
@@ -77,22 +75,9 @@ pub(super) struct Assignment {
 }
 
 impl Assignment {
-    /// Releases without standbys send only the jobs. What is empty or not understood holds no job.
+    /// What is empty or not understood holds no job.
     pub(super) fn decode(bytes: &Bytes) -> Self {
-        match serde_json::from_slice(bytes) {
-            Ok(jobs) => Self {
-                jobs,
-                ..Self::default()
-            },
-            Err(_) => serde_json::from_slice(bytes).unwrap_or_default(),
-        }
-    }
-
-    fn encode_for(&self, member: &Member) -> Bytes {
-        match member.copies {
-            Some(_) => to_json(self).into(),
-            None => to_json(&self.jobs).into(),
-        }
+        serde_json::from_slice(bytes).unwrap_or_default()
     }
 }
 
@@ -109,7 +94,7 @@ impl GroupProtocol for Assignor {
         to_json(&Member {
             runnable: self.runnable.borrow().clone(),
             owned: assignment.map(Assignment::decode).unwrap_or_default().jobs,
-            copies: Some(self.copies.borrow().clone()),
+            copies: self.copies.borrow().clone(),
             keeps_standbys: self.keeps_standbys,
         })
         .into()
@@ -128,10 +113,7 @@ impl GroupProtocol for Assignor {
             .unwrap_or_default();
 
         let shares = divide(&newest.jobs, &parsed);
-        let encoded = shares
-            .iter()
-            .zip(&parsed)
-            .map(|(share, member)| share.encode_for(member));
+        let encoded = shares.iter().map(|share| to_json(share).into());
         members.keys().cloned().zip(encoded).collect()
     }
 }
@@ -176,7 +158,7 @@ fn balance(shares: &mut [Assignment], members: &[Member]) {
         planned[from].remove(&job);
         planned[to].insert(job.clone());
 
-        if members[to].copies.is_none() || members[to].warmth(&job) == Some(Warmth::Warm) {
+        if members[to].warmth(&job) == Some(Warmth::Warm) {
             shares[from].jobs.remove(&job);
             shares[to].jobs.insert(job);
         } else {
@@ -244,15 +226,14 @@ mod tests {
     }
 
     fn member(rng: &mut fastrand::Rng) -> Member {
-        let is_current = rng.u8(..5) > 0;
         let copies = names(rng).into_iter();
         let copies = copies
             .map(|job| (job, [Warmth::Behind, Warmth::Warm][rng.usize(..2)]))
             .collect();
         Member {
             owned: names(rng),
-            copies: is_current.then_some(copies),
-            keeps_standbys: is_current && rng.bool(),
+            copies,
+            keeps_standbys: rng.bool(),
             ..Member::default()
         }
     }
@@ -268,25 +249,20 @@ mod tests {
             for job in share.jobs.difference(&member.owned) {
                 let is_known =
                     |it: &Member| it.owned.contains(job) || it.warmth(job) == Some(Warmth::Warm);
-                if member.copies.is_some() && members.iter().any(is_known) {
+                if members.iter().any(is_known) {
                     assert_eq!(member.warmth(job), Some(Warmth::Warm));
                 }
             }
             for (job, role) in &share.followed {
-                assert!(member.copies.is_some() && !share.jobs.contains(job));
+                assert!(!share.jobs.contains(job));
                 assert!(member.keeps_standbys || *role == Role::Target);
             }
         }
 
         for (share, member) in shares.iter().zip(members) {
             member.owned.clone_from(&share.jobs);
-            if let Some(copies) = &mut member.copies {
-                *copies = share
-                    .followed
-                    .keys()
-                    .map(|job| (job.clone(), Warmth::Warm))
-                    .collect();
-            }
+            let followed = share.followed.keys();
+            member.copies = followed.map(|job| (job.clone(), Warmth::Warm)).collect();
         }
         shares
     }
@@ -317,21 +293,21 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_without_standbys_gets_and_gives_a_plain_list() {
+    fn a_worker_of_0_6_0_keeps_its_jobs() {
         let assignor = Assignor {
             runnable: watch::channel(Runnable::default()).1,
             copies: watch::channel(Copies::new()).1,
             keeps_standbys: true,
         };
-        let released = r#"{"runnable":{"offset":2,"jobs":["a","b"]},"owned":["a"]}"#;
-        let current = assignor.metadata(Some(&r#"["b"]"#.into()));
+        let released = r#"{"runnable":{"offset":2,"jobs":["a","b"]},"owned":["a"],"copies":{},"keeps_standbys":false}"#;
+        let current = assignor.metadata(Some(&r#"{"jobs":["b"],"followed":{}}"#.into()));
         let members = [
             ("old".to_owned(), released.into()),
             ("new".to_owned(), current),
         ];
 
         let assignments = assignor.assign(&members.into());
-        assert_eq!(assignments["old"], r#"["a"]"#);
+        assert_eq!(assignments["old"], r#"{"jobs":["a"],"followed":{}}"#);
         assert_eq!(
             assignments["new"],
             r#"{"jobs":["b"],"followed":{"a":"standby"}}"#

@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flow_kafka::table::ALTERED_INPUT;
 use flow_runtime::catalog::LiveCatalog;
 use flow_runtime::catalog::records::Records;
 use flow_runtime::change::{ChangeFlags, UpgradeStatus, has_replaced_input};
@@ -66,7 +65,7 @@ impl Following {
         status: &JobStatus,
         upgrade: Option<&UpgradeStatus>,
         bad_record: Option<BadRecord>,
-        incomplete: Option<String>,
+        has_altered_input: bool,
     ) {
         let set_aside = status.sources.iter().map(|it| it.dead_letters).sum();
         let now = match (
@@ -78,9 +77,7 @@ impl Following {
                 Some(Trouble::Failure(bad_record))
             }
             (None, Some(_), _) => Some(Trouble::Outage),
-            (None, None, _) if incomplete.is_some_and(|it| it.contains(ALTERED_INPUT)) => {
-                Some(Trouble::AlteredInput)
-            }
+            (None, None, _) if has_altered_input => Some(Trouble::AlteredInput),
             (None, None, _) => (set_aside > 0).then_some(Trouble::DeadLetters(set_aside)),
         };
         // Further dead letters wait for the next interval.
@@ -216,7 +213,7 @@ impl View {
             sampled = extents.filter(|_| is_settled);
             match result {
                 Ok(()) => drop(self.obstacles.send_replace(None)),
-                Err(Error::Failed(cause)) => {
+                Err(Error::Failed(cause) | Error::Denied(cause)) => {
                     let text = format!(
                         "an input has changed, and the job keeps its rows because it cannot follow: {cause}"
                     );

@@ -6,6 +6,7 @@ mod following;
 pub(crate) mod foreground;
 pub(crate) mod history;
 pub(crate) mod metrics;
+mod old_workers;
 mod pace;
 pub(crate) mod proposal;
 pub(crate) mod registry;

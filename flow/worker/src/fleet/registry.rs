@@ -1,8 +1,8 @@
 //! The two compacted topics through which commands and workers communicate. Both are keyed by job
 //! name. [Requests](super::requests) pass through them too.
 //!
-//! Other keys of the status topic have a `/`, which no name has, so release 0.3.0 never looks them
-//! up. The broker's HTTP API (`crates/api/src/jobs`) reads and writes these records too.
+//! Other keys of the status topic have a `/`, which no name has.
+//! The broker's HTTP API (`crates/api/src/jobs`) reads and writes these records too.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use flow_runtime::state::changelog;
 use flow_runtime::state::compacted::{self, CompactedMap};
 use flow_runtime::state::manifest::Manifest;
 use flow_state::names::{jobs_topic, status_topic};
-use flow_state::{Result, clock, to_json};
+use flow_state::{Error, Result, clock, to_json};
 use serde::{Deserialize, Serialize};
 use thalweg_client::{Batch, Client, Producer, TopicPartition};
 use thalweg_model::compression::Compression;
@@ -55,11 +55,6 @@ pub(crate) fn history_key(job: &str) -> String {
 /// The key of a [`StandbyReport`].
 pub(crate) fn standby_key(job: &str, role: Role) -> String {
     format!("{job}/{}", role.name())
-}
-
-/// Whether an error says that the brokers have denied a request.
-pub(crate) fn is_denial(error: &impl ToString) -> bool {
-    error.to_string().contains("_AUTHORIZATION_FAILED")
 }
 
 /// The host and the id of this process.
@@ -141,7 +136,7 @@ pub(crate) struct Report {
     /// The topics that it reads or writes, which `topic delete` checks. A final `*` marks a prefix.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) topics: Vec<String>,
-    /// Those of the topics that it reads. Release 0.5.0 does not say.
+    /// Those of the topics that it reads. The reports of releases before 0.6.0 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) inputs: Option<Vec<String>>,
     /// What the readers of its tables are told while it runs.
@@ -303,7 +298,7 @@ impl Registry {
     /// Reads the topic of jobs, unless the user may only watch them.
     pub(crate) async fn jobs_if_allowed(&self) -> Result<Option<CompactedMap>> {
         match self.read(jobs_topic()).await {
-            Err(error) if is_denial(&error) => Ok(None),
+            Err(Error::Denied(_)) => Ok(None),
             read => read.map(Some),
         }
     }
@@ -404,6 +399,7 @@ impl Registry {
         self.send(compacted::batches(
             &TopicPartition::new(topic, 0),
             [(job.as_bytes(), value)],
+            Compression::None,
         ))
         .await
     }
@@ -413,7 +409,7 @@ impl Registry {
         let entries = reports
             .iter()
             .map(|(key, value)| (key.as_bytes(), value.as_deref()));
-        let batches = compacted::compressed_batches(
+        let batches = compacted::batches(
             &TopicPartition::new(status_topic(), 0),
             entries,
             Compression::Gzip,

@@ -40,7 +40,7 @@ pub(super) async fn keep_tables(
 async fn check(client: &Arc<Client>, deployments: &Deployments) -> Duration {
     let is_deployed = |job: &str| deployments.borrow().contains_key(job);
     let defined = upkeep::reconcile(client, is_deployed).await;
-    match defined.and(upkeep::stand_in(client).await) {
+    match defined.and(flow_runtime::old_data::stand_in(client).await) {
         Ok(()) => INTERVAL,
         Err(error) => {
             tracing::debug!("cannot check the definitions and states of tables: {error}");

@@ -95,6 +95,12 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
     let client = config.environment.cluster.connect().await?.client;
     let registry = Registry::new(Arc::clone(&client));
     registry.create_topics().await?;
+    tokio::pin!(shutdown);
+    tokio::select! {
+        biased;
+        () = &mut shutdown => return Ok(()),
+        ended = super::old_workers::await_none(&registry) => ended?,
+    }
     let jobs = registry.read(jobs_topic()).await?;
     let (deployments, runnable) = (watch::Sender::default(), watch::Sender::default());
     publish(&jobs, &deployments, &runnable);
@@ -149,7 +155,7 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
         snapshots,
         &state_directory,
     );
-    tokio::pin!(shutdown, following);
+    tokio::pin!(following);
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let result = loop {
@@ -412,7 +418,7 @@ impl Task {
                     .is_view()
                     .then(|| follower.start(job, deployment, &inputs));
             })
-            .and_then(|job| RunningJob::start_from(standby, job, environment.clone()));
+            .and_then(|job| RunningJob::start(standby, job, environment.clone()));
         let (running, status) = match started {
             Ok(running) => (Some(running), JobStatus::default()),
             Err(error) => (
@@ -477,7 +483,7 @@ impl Task {
                 &self.status,
                 self.upgrade.as_ref(),
                 running.bad_record(),
-                running.incomplete(),
+                running.has_altered_input(),
             );
         }
         if has_ended {

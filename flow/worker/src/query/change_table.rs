@@ -8,10 +8,11 @@ use flow_kafka::reconcile::KeySigns;
 use flow_kafka::table::ChangeReader;
 use flow_model::{Field, Need, Row, Scale, SourceType};
 use flow_plan::Column;
-use flow_query::{Rows, Scan, Table};
+use flow_query::{Scan, Table};
 use flow_runtime::catalog::records::{Extent, Records};
 use flow_state::{Error, Result, clock};
 use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 use thalweg_client::Fetched;
 use tokio::sync::Mutex;
 
@@ -321,7 +322,7 @@ impl ChangeTable {
                 .as_ref()
                 .is_some_and(|it| it.checked.as_ref() == Some(extent));
             let mut result = self.catch_up(slot, &wanted, extent).await;
-            if matches!(result, Err(Error::Failed(_)))
+            if matches!(result, Err(Error::Failed(_) | Error::Denied(_)))
                 && slot.take().is_some_and(|it| it.columns != needed)
             {
                 result = self.catch_up(slot, &needed, extent).await;
@@ -385,8 +386,13 @@ impl Table for ChangeTable {
         SourceType::parse(self.source_types.get(&self.fields[column].name)?)
     }
 
-    fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Rows>> {
+    fn scan(
+        self: Arc<Self>,
+        scan: Scan,
+    ) -> BoxStream<'static, flow_query::Result<flow_query::Chunk>> {
         let (key, fields) = (self.table.primary_key.clone(), self.stored_fields.clone());
         scan_snapshot(self.snapshot(scan.columns.clone()), scan, key, fields)
+            .map_ok(flow_query::Chunk::Rows)
+            .boxed()
     }
 }

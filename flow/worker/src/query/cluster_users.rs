@@ -126,9 +126,11 @@ impl Authenticator for ClusterUsers {
         // Each login goes to the brokers, which may have changed the password or deleted the user.
         cluster.connect().await.map_err(|error| match error {
             Error::Interrupted(cause) => LoginError::Unavailable(cause),
-            Error::Failed(_) | Error::Row(..) | Error::Fenced | Error::Stopped => {
-                LoginError::Denied(error.to_string())
-            }
+            Error::Failed(_)
+            | Error::Denied(_)
+            | Error::Row(..)
+            | Error::Fenced
+            | Error::Stopped => LoginError::Denied(error.to_string()),
         })?;
 
         let mut accounts = lock(&self.accounts);

@@ -16,7 +16,7 @@ use thalweg_client::Client;
 
 use crate::fleet::history::{Event, History};
 use crate::fleet::registry::{
-    Deployment, FOREGROUND_SUFFIX, Registry, Report, foreground_key, history_key, is_denial,
+    Deployment, FOREGROUND_SUFFIX, Registry, Report, foreground_key, history_key,
 };
 use crate::fleet::view::JobView;
 
@@ -209,7 +209,9 @@ impl JobStates {
             ("warnings", DataType::String),
         ];
         let jobs = match &self.jobs {
-            Err(error) if !is_denial(error) => return Err(flow_query::Error::unreadable(error)),
+            Err(error) if !matches!(error, flow_state::Error::Denied(_)) => {
+                return Err(flow_query::Error::unreadable(error));
+            }
             jobs => jobs.as_ref().ok(),
         };
         let mut views = JobView::all(jobs, &self.reports);

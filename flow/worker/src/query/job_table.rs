@@ -236,7 +236,7 @@ impl JobTable {
             if copy.merge == Merge::Last && partitions > 1 && has_moved_key(&chunk, partitions)? {
                 return Ok(Applied::UntilMovedKey);
             }
-            let rows = self.format.decode(&chunk, &needs)?;
+            let rows = self.format.decode(&chunk, &needs, |_| true)?;
             copy.rows.apply(rows, &self.identity, copy.merge)?;
             copy.applied
                 .ranges
@@ -322,7 +322,7 @@ impl QueriedTable {
         let chunks = table.records.read(extent.clone());
         let decode = move |chunk: Result<Fetched>| -> Result<Rows> {
             let chunk = chunk?;
-            let rows = table.format.decode(&chunk, &needs);
+            let rows = table.format.decode(&chunk, &needs, |_| true);
             let rows = rows.map_err(|error| with_way_around(&chunk, error))?;
             Ok(rows.into_iter().map(|row| row.values).collect())
         };
@@ -359,9 +359,16 @@ impl Table for QueriedTable {
         )
     }
 
-    fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Rows>> {
+    fn scan(
+        self: Arc<Self>,
+        scan: Scan,
+    ) -> BoxStream<'static, flow_query::Result<flow_query::Chunk>> {
         if self.table.format.changelog() == Changelog::Append {
-            return self.appended_rows(scan).try_flatten_stream().boxed();
+            return self
+                .appended_rows(scan)
+                .try_flatten_stream()
+                .map_ok(flow_query::Chunk::Rows)
+                .boxed();
         }
         let (key, fields) = (self.table.primary_key.clone(), self.table.fields.clone());
         let snapshot = async move {
@@ -369,5 +376,7 @@ impl Table for QueriedTable {
             self.rows.get_or_try_init(take).await.cloned()
         };
         scan_snapshot(snapshot, scan, key, fields)
+            .map_ok(flow_query::Chunk::Rows)
+            .boxed()
     }
 }

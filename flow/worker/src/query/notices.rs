@@ -378,11 +378,7 @@ impl Chain {
 
 /// Returns how a job has stopped, if it has, and its caveats.
 fn condition(state: Option<&State>, report: Option<&Report>) -> (Option<&'static str>, Caveats) {
-    // A worker of release 0.5.0 stores no state.
-    let is_current = |state: &&State| {
-        report.is_none_or(|it| it.inputs.is_some() || it.reported_at_ms < state.at_ms)
-    };
-    let (activity, mut caveats) = match (state.filter(is_current), report) {
+    let (activity, mut caveats) = match (state, report) {
         (Some(state), _) => (state.activity, state.caveats.clone()),
         (
             None,

@@ -337,7 +337,6 @@ mod tests {
                 predicate,
                 filter: None,
                 top,
-                conditions: Vec::new(),
             };
             let found = std::cell::RefCell::new(Vec::new());
             let text = |row: &Vec<Value>| match row[0] {

@@ -188,9 +188,7 @@ impl Shell {
     /// Stops at the first error.
     fn run_script(&self, script: &Script) -> Result<()> {
         let located = |error| format!("{}:{error}", script.file);
-        let statements: Statements = flow_sql::split_with_positions(&script.text)
-            .map_err(located)?
-            .into();
+        let statements: Statements = flow_sql::split(&script.text).map_err(located)?.into();
         self.interpreter.client.environment.runtime.block_on(async {
             for (index, (at, _)) in statements.iter().enumerate() {
                 let (mut interrupt, mut terminal) = (interrupts()?, Terminal::default());

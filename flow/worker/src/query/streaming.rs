@@ -83,7 +83,7 @@ impl StreamingQuery {
             ),
         ];
         Ok(Self {
-            job: RunningJob::start(job, environment)?,
+            job: RunningJob::start(None, job, environment)?,
             results,
             fields,
             is_padded,

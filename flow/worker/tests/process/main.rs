@@ -79,4 +79,6 @@ mod topic_tables;
 mod totals;
 mod transactions;
 mod upgrade;
+#[cfg(feature = "query")]
+mod upgraded_pool;
 mod workers;

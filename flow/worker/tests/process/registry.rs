@@ -172,11 +172,15 @@ fn the_console_decodes_only_with_schemas_of_topics_that_its_user_may_read() {
             sql: format!("{own} SELECT v FROM own;"),
             zone: "UTC".to_owned(),
             readable: readable.iter().map(|name| (*name).to_owned()).collect(),
+            options: Default::default(),
         };
         let connect = || {
             broker
                 .runtime
-                .block_on(Tunnel::connect(broker.client.clone()))
+                .block_on(Tunnel::connect(
+                    broker.client.clone(),
+                    &thalweg_client::Pool::default(),
+                ))
                 .ok()
         };
         let mut tunnel = None;

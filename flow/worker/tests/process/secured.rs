@@ -134,7 +134,10 @@ fn the_console_is_on_by_default_only_without_an_authorizer() {
         wait_until("the server responds", || {
             broker
                 .runtime
-                .block_on(Tunnel::connect(broker.client.clone()))
+                .block_on(Tunnel::connect(
+                    broker.client.clone(),
+                    &thalweg_client::Pool::default(),
+                ))
                 .is_ok()
         });
     }

@@ -801,7 +801,10 @@ fn the_console_shows_and_plans_only_what_its_user_may_read() {
         let (runtime, mut tunnel) = (&cluster.broker.runtime, None);
         wait_until("the server responds", || {
             tunnel = runtime
-                .block_on(Tunnel::connect(Arc::clone(&cluster.broker.client)))
+                .block_on(Tunnel::connect(
+                    Arc::clone(&cluster.broker.client),
+                    &thalweg_client::Pool::default(),
+                ))
                 .ok();
             tunnel.is_some()
         });
@@ -812,7 +815,12 @@ fn the_console_shows_and_plans_only_what_its_user_may_read() {
                 .await
                 .unwrap();
             while let Some(line) = tunnel.receive().await.unwrap() {
+                // A broker that closes the tunnel has refused the rights.
+                let asks = line.starts_with(br#"{"authorize":"#);
                 response.extend(line);
+                if asks {
+                    return tunnel.close().await;
+                }
             }
         });
         text(Some(&response))
@@ -834,6 +842,7 @@ fn the_console_shows_and_plans_only_what_its_user_may_read() {
                 sql: sql.to_owned(),
                 zone: "UTC".to_owned(),
                 readable: readable.iter().map(|name| (*name).to_owned()).collect(),
+                options: Default::default(),
             });
             assert_eq!(
                 response.contains("quantity"),
@@ -849,13 +858,14 @@ fn the_console_shows_and_plans_only_what_its_user_may_read() {
             zone: "UTC".to_owned(),
             name: "j".to_owned(),
             readable: ["own".to_owned()].into(),
+            options: Default::default(),
         })
     };
     assert!(plan("SELECT * FROM vault").contains("does not exist"));
-    // The broker then asks for the caller's rights on these.
+    // The worker asks for READ (3), WRITE (4) and CREATE (5) on these topics (2).
     let planned = plan(hinted);
     assert!(
-        planned.contains(r#""reads":["vault"],"writes":["j"]"#),
+        planned.contains(r#""needs":[[3,2,"vault"],[4,2,"j"],[5,2,"j"]]"#),
         "{planned}"
     );
     assert!(!planned.contains("quantity"), "{planned}");
@@ -863,7 +873,9 @@ fn the_console_shows_and_plans_only_what_its_user_may_read() {
         "CREATE TABLE r WITH ('value.avro-confluent.subject' = 'other-value') AS SELECT _offset FROM own /*+ OPTIONS('scan.dead-letter-topic' = 'dead') */",
     );
     assert!(
-        planned.contains(r#""writes":["dead","other","r"]"#),
+        planned.contains(
+            r#"[4,2,"dead"],[5,2,"dead"],[4,2,"other"],[5,2,"other"],[4,2,"r"],[5,2,"r"]]"#
+        ),
         "{planned}"
     );
 }

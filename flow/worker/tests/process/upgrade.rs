@@ -1,9 +1,9 @@
 //! Jobs that earlier releases left in mid-stream continue with exact results.
 //!
 //! Each `job_format_N.tar.gz` holds the broker's directory and the job's local state after the
-//! first half of the input. Release 0.3.0 wrote format 1, 0.4.0 format 3, and 0.5.0 format 4. With
-//! `FLOW_RELEASED_BIN` set to such a worker and `THALWEG_BIN` to its broker, the selected test
-//! records its archive again.
+//! first half of the input. Release 0.3.0 wrote format 1, 0.4.0 format 3, and 0.5.0 format 4. The
+//! archive of 0.6.0 has that release in its name. With `FLOW_RELEASED_BIN` set to such a worker and
+//! `THALWEG_BIN` to its broker, the selected test records its archive again.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -226,7 +226,7 @@ fn archive(format: impl Display) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/process/job_format_{format}.tar.gz"))
 }
 
-fn tar(workspace: &Workspace, format: impl Display, mode: &str, members: &[&str]) {
+pub(crate) fn tar(workspace: &Workspace, format: impl Display, mode: &str, members: &[&str]) {
     let mut tar = Command::new("tar");
     tar.args(["--sparse", "--owner=0", "--group=0", mode])
         .arg(archive(format))
@@ -235,7 +235,11 @@ fn tar(workspace: &Workspace, format: impl Display, mode: &str, members: &[&str]
 }
 
 fn manifest(broker: &Broker) -> Value {
-    let manifests = broker.read("_flow-job-changelog", |record| {
+    manifest_of(broker, "job")
+}
+
+pub(crate) fn manifest_of(broker: &Broker, job: &str) -> Value {
+    let manifests = broker.read(&format!("_flow-{job}-changelog"), |record| {
         (record.key == Some(b"manifest")).then(|| crate::broker::text(record.value))
     });
     manifests
@@ -247,7 +251,15 @@ fn manifest(broker: &Broker) -> Value {
         .unwrap()
 }
 
-fn record_first_half(released: &Path, format: u32, options: &str) {
+/// The digests of what each state and each sink holds.
+fn fingerprints(manifest: &Value) -> Vec<u64> {
+    let lineage = &manifest["lineage"];
+    let states = lineage["states"].as_array().unwrap().iter();
+    let all = states.chain(lineage["sinks"].as_object().unwrap().values());
+    all.map(|it| it["contents"].as_u64().unwrap()).collect()
+}
+
+fn record_first_half(released: &Path, archive: &str, format: u32, options: &str) {
     let mut broker = Broker::start();
     let records = send(&broker, 0);
     let workspace = Workspace::new(&script(&broker, format, "out", options));
@@ -266,7 +278,7 @@ fn record_first_half(released: &Path, format: u32, options: &str) {
     });
     job.stops();
     if format == 4 {
-        // A job keeps format 3 until a change gives its states other prefixes.
+        // In these releases, a job keeps format 3 until a change gives its states other prefixes.
         let mut job = start(&["--rebuild", "--allow-inexact"]);
         wait_until("the job is rebuilt", || {
             assert!(job.is_running());
@@ -278,7 +290,7 @@ fn record_first_half(released: &Path, format: u32, options: &str) {
     broker.copy_directory("data", workspace.path("broker").to_str().unwrap());
     tar(
         &workspace,
-        format,
+        archive,
         "-czf",
         &["broker", "thalweg-flow-state"],
     );
@@ -286,18 +298,23 @@ fn record_first_half(released: &Path, format: u32, options: &str) {
 
 #[test]
 fn every_stateful_operator_continues_from_format_1_with_and_without_local_state() {
-    assert_continues(1, "");
+    assert_continues("1", 1, "");
 }
 
 #[test]
 fn every_stateful_operator_continues_from_format_3_with_and_without_local_state() {
     // With periodic watermarks, timing would decide whether the late event is dropped.
-    assert_continues(3, ON_EVENT);
+    assert_continues("3", 3, ON_EVENT);
 }
 
 #[test]
 fn every_stateful_operator_continues_from_format_4_with_and_without_local_state() {
-    assert_continues(4, ON_EVENT);
+    assert_continues("4", 4, ON_EVENT);
+}
+
+#[test]
+fn every_stateful_operator_continues_from_release_0_6_0_with_and_without_local_state() {
+    assert_continues("4_of_0_6_0", 4, ON_EVENT);
 }
 
 #[test]
@@ -402,9 +419,7 @@ fn a_view_of_release_0_5_0_and_its_savepoint_keep_their_types() {
         flow("sql -f ask.sql -o csv").replace("mean,place,is_double\n", "")
     };
     assert_eq!(run("means", "job"), "1.5,2,true\n");
-    for part in ["format", "states"] {
-        assert_eq!(manifest(&broker)[part], stored[part]);
-    }
+    assert_eq!(manifest(&broker)["states"], stored["states"]);
     assert_eq!(
         run("restored", "restored --from-savepoint job/s"),
         "1.5,2,true\n"
@@ -494,9 +509,9 @@ fn readers_are_told_of_a_wrong_view_of_0_5_0_until_it_is_created_again() {
 }
 
 /// `options` are those that the stored job has on its source tables.
-fn assert_continues(format: u32, options: &str) {
+fn assert_continues(archive: &str, format: u32, options: &str) {
     if let Some(released) = std::env::var_os("FLOW_RELEASED_BIN") {
-        record_first_half(Path::new(&released), format, options);
+        return record_first_half(Path::new(&released), archive, format, options);
     }
     for keeps_local_state in [true, false] {
         let mut broker = Broker::start();
@@ -506,7 +521,7 @@ fn assert_continues(format: u32, options: &str) {
             "out",
             &format!("{BOUNDED}{options}"),
         ));
-        tar(&workspace, format, "-xzf", &[]);
+        tar(&workspace, archive, "-xzf", &[]);
         broker.copy_directory(workspace.path("broker").to_str().unwrap(), "data");
         let stored = manifest(&broker);
         assert_eq!(stored["format"], format);
@@ -517,9 +532,7 @@ fn assert_continues(format: u32, options: &str) {
         // The migration is committed by a run of its own, so that the last one starts from the
         // current format.
         workspace.write("idle.sql", script(&broker, format, "out", options));
-        // The comparison of the first start may replace states, so one round goes without it.
-        let flag = if keeps_local_state { "" } else { "--no-replay" };
-        let idle = workspace.flow(&format!("run idle.sql --name job {flag}"));
+        let idle = workspace.flow("run idle.sql --name job");
         wait_until("the job has resumed", || {
             idle.stderr().contains("resumes from")
         });
@@ -532,6 +545,7 @@ fn assert_continues(format: u32, options: &str) {
         if format >= 4 {
             // A replay would give the same results without reading the stored states.
             assert_eq!(manifest(&broker)["states"], stored["states"]);
+            assert_eq!(fingerprints(&manifest(&broker)), fingerprints(&stored));
         }
 
         // The old job keeps its watermark strategy, and so drops the late event.

@@ -246,3 +246,47 @@ fn a_job_counts_its_killed_workers_but_not_one_that_was_stopped() {
         }
     }
 }
+
+#[test]
+fn a_worker_takes_no_jobs_until_those_of_0_5_0_have_stopped() {
+    let broker = Broker::start();
+    let (workspace, mut totals) = (Workspace::new(&script(&broker)), Totals::new(&broker, 20));
+    let flow = |arguments: &str| workspace.flow(&format!("{arguments} -b {}", broker.address));
+    flow("deploy job.sql").succeeds();
+    // A report of 0.5.0 lists no inputs. The time keeps it recent during the test.
+    let report = |phase: &str| {
+        let report = serde_json::json!({
+            "worker": "old", "revision": 1, "reported_at_ms": flow_state::clock::now_ms() + 600_000,
+            "topics": ["events"], "phase": phase, "error": null, "sources": [], "operators": [],
+        });
+        let text = report.to_string();
+        let keyed = NewRecord {
+            key: Some(b"job"),
+            ..record(&text)
+        };
+        broker.send(batches("_flow-status", 0, [keyed]));
+    };
+    report("running");
+
+    let waiting = || {
+        let worker = flow("worker");
+        wait_until("the worker says why it waits", || {
+            let log = worker.stderr();
+            log.contains("worker 'old', which is older than 0.6.0, runs job 'job'; stop all")
+        });
+        worker
+    };
+    waiting().stops();
+    let worker = waiting();
+    totals.feed(&broker, 200);
+    assert!(!worker.stderr().contains("is ready"));
+    assert!(
+        !broker
+            .admin("topic list --all")
+            .contains("_flow-job-changelog")
+    );
+
+    report("stopped");
+    totals.verify(&broker);
+    worker.stops();
+}

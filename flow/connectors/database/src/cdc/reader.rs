@@ -84,12 +84,12 @@ impl Reader {
         match capture {
             Capture::MySql(capture, ignored) => {
                 capture
-                    .read_with(request, context, positions, self, mirror, &ignored)
+                    .read(request, context, positions, self, mirror, &ignored)
                     .await
             }
             Capture::Postgres(capture, failover) => {
                 capture
-                    .read_with(request, context, positions, self, mirror, failover)
+                    .read(request, context, positions, self, mirror, failover)
                     .await
             }
         }

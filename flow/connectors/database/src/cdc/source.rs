@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::thread::{self, JoinHandle};
 
 use flow_connector_api::source_host::Writes;
-use flow_connector_api::table::{Availability, Context, Emit, Source};
+use flow_connector_api::table::{Availability, Context, Intake, Source, Unfinished};
 use flow_state::epoch::Epoch;
 use flow_state::{Checkpoints, Result, to_json};
 use tokio::sync::mpsc::error::TryRecvError;
@@ -140,7 +140,7 @@ impl Source for CdcSource {
             .map_or(self.idle, |_| Availability::Ready)
     }
 
-    fn read(&mut self, _: usize, emit: &mut Emit<'_>) -> Result<()> {
+    fn read(&mut self, _: usize, intake: &mut dyn Intake) -> Result<()> {
         if let Some(Delivery {
             slices,
             batch,
@@ -148,7 +148,7 @@ impl Source for CdcSource {
             is_in_snapshot,
         }) = self.next.take()
         {
-            let emitted = slices.into_iter().try_for_each(emit);
+            let emitted = slices.into_iter().try_for_each(|rows| intake.push(rows));
             emitted
                 .map_err(|error| error.locate(|_| format!("a row of table `{}`", self.table)))?;
             self.writes.append(writes);
@@ -170,8 +170,8 @@ impl Source for CdcSource {
         Ok(())
     }
 
-    fn incomplete(&self) -> Option<&'static str> {
-        (!self.has_caught_up).then_some("catching up with")
+    fn incomplete(&self) -> Option<Unfinished> {
+        (!self.has_caught_up).then_some(Unfinished::Backlog)
     }
 
     fn buffered_bytes(&self) -> usize {

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
 use std::thread::{self, Thread};
 
 use flate2::Crc;
-use flow_connector_api::table::{Availability, Context, Emit, Source, spread};
+use flow_connector_api::table::{Availability, Context, Intake, Source, spread};
 use flow_model::{Row, codec};
 use flow_state::epoch::Epoch;
 use flow_state::{Checkpoints, Result};
@@ -193,14 +193,16 @@ impl Source for JdbcScan {
         }
     }
 
-    fn read(&mut self, _: usize, emit: &mut Emit<'_>) -> Result<()> {
+    fn read(&mut self, _: usize, intake: &mut dyn Intake) -> Result<()> {
         let Some(Chunk { mut rows, end }) = self.next.take() else {
             return Ok(());
         };
         for row in &mut rows {
             spread(row, &self.columns, self.width);
         }
-        emit(rows).map_err(|error| error.locate(|_| format!("a row of table `{}`", self.name)))?;
+        intake
+            .push(rows)
+            .map_err(|error| error.locate(|_| format!("a row of table `{}`", self.name)))?;
 
         self.is_complete = end.is_complete;
         self.advanced = Some(end);

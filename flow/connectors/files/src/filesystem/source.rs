@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use flate2::Crc;
-use flow_connector_api::table::{Availability, Context, Emit, Source, spread};
+use flow_connector_api::table::{Availability, Context, Intake, Source, spread};
 use flow_format::{CsvFile, Decoder, Outcome};
 use flow_model::{Need, Value};
 use flow_state::epoch::Epoch;
@@ -318,7 +318,7 @@ impl Source for FileSource {
         }
     }
 
-    fn read(&mut self, _: usize, emit: &mut Emit<'_>) -> Result<()> {
+    fn read(&mut self, _: usize, intake: &mut dyn Intake) -> Result<()> {
         if self.current.is_none()
             && let Some(listed) = self.queue.pop_front()
         {
@@ -378,7 +378,9 @@ impl Source for FileSource {
                 row.values[*column] = value.clone();
             }
         }
-        emit(rows).map_err(|error| error.locate(|row| origin(numbers[row])))?;
+        intake
+            .push(rows)
+            .map_err(|error| error.locate(|row| origin(numbers[row])))?;
 
         file.position.checksum = file.records.checksum(&file.checksum);
         self.advanced.pop_if(|(name, _)| *name == file.name);

@@ -1,7 +1,7 @@
 //! Reads the file once, and continues after a restart if it is unchanged.
 
 use flate2::Crc;
-use flow_connector_api::table::{Availability, Emit, Source};
+use flow_connector_api::table::{Availability, Intake, Source};
 use flow_model::{Row, Value};
 use flow_plan::Table;
 use flow_state::epoch::Epoch;
@@ -70,11 +70,13 @@ impl Source for CsvScan {
         }
     }
 
-    fn read(&mut self, _: usize, emit: &mut Emit<'_>) -> Result<()> {
+    fn read(&mut self, _: usize, intake: &mut dyn Intake) -> Result<()> {
         let rows = Vec::from_iter(self.unread.by_ref().take(CHUNK_ROWS).map(Row::insert));
         self.progress.rows += rows.len();
         self.has_advanced = true;
-        emit(rows).map_err(|error| error.locate(|_| format!("a row of table `{}`", self.name)))
+        intake
+            .push(rows)
+            .map_err(|error| error.locate(|_| format!("a row of table `{}`", self.name)))
     }
 
     fn checkpoint(&mut self, epoch: &mut Epoch) -> Result<()> {

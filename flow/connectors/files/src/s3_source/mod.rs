@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use flow_connector_api::content::Compression;
 use flow_connector_api::lines::Line;
 use flow_connector_api::source::{Chunk, Output, Positions, Source, position};
+use flow_connector_api::source_host::Host;
 use flow_connector_api::values::Span;
 use flow_connector_api::{Context, Endpoint, Error, Record, Result};
 use reqwest::Response;
@@ -61,6 +62,7 @@ impl Endpoint for S3 {
 impl Source for S3 {
     async fn read(
         &self,
+        _: &dyn Host,
         context: &Context,
         mut positions: Positions,
         output: &Output,

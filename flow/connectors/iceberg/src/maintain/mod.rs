@@ -7,9 +7,8 @@ mod garbage;
 mod lost_references;
 
 use flow_connector_api::Result;
-use iceberg::TableUpdate;
 
-use crate::commit::{Attempts, Committer, Properties};
+use crate::commit::Committer;
 use crate::files::now_ms;
 use garbage::Collector;
 
@@ -22,24 +21,12 @@ pub(crate) struct Maintenance {
     orphans_due_ms: i64,
 }
 
-/// Lets the catalog maintain a table that release 0.5.0 has created in it.
-async fn hand_over(committer: &mut Committer) -> Result<()> {
-    let removals = Properties::own_history_limits(committer.table.metadata.properties());
-    if !removals.is_empty() {
-        let updates = vec![TableUpdate::RemoveProperties { removals }];
-        committer
-            .update(Vec::new(), updates, &mut Attempts::default())
-            .await?;
-    }
-    Ok(())
-}
-
 impl Maintenance {
     pub(crate) async fn run(&mut self, committer: &mut Committer) -> Result<()> {
         if !committer.properties()?.is_maintained {
             return Ok(());
         } else if committer.catalog.maintains_tables() {
-            return hand_over(committer).await;
+            return crate::old_data::hand_over(committer).await;
         }
         // A file that cannot be compacted must not keep snapshots from expiring.
         let compacted = compaction::run(committer).await;

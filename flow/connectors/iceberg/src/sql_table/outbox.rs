@@ -117,6 +117,7 @@ impl Outbox {
             &self.topic.name,
             &options,
             &Default::default(),
+            Default::default(),
         )
         .await?;
         if reader.id != self.id() {

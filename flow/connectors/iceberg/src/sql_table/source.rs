@@ -3,7 +3,7 @@
 use std::thread::{self, Thread};
 use std::time::Duration;
 
-use flow_connector_api::table::{Availability, Context, Emit, Source, spread};
+use flow_connector_api::table::{Availability, Context, Intake, Source, spread};
 use flow_model::{Row, Value};
 use flow_state::epoch::Epoch;
 use flow_state::{Checkpoints, Error, Result};
@@ -157,7 +157,7 @@ impl Source for IcebergSource {
             .map_or(self.availability, |_| Availability::Ready)
     }
 
-    fn read(&mut self, _: usize, emit: &mut Emit<'_>) -> Result<()> {
+    fn read(&mut self, _: usize, intake: &mut dyn Intake) -> Result<()> {
         let Some(chunk) = self.next.take() else {
             return Ok(());
         };
@@ -165,7 +165,9 @@ impl Source for IcebergSource {
         for row in &mut rows {
             spread(row, &self.columns, self.width);
         }
-        emit(rows).map_err(|error| error.locate(|_| format!("a row of table `{}`", self.name)))?;
+        intake
+            .push(rows)
+            .map_err(|error| error.locate(|_| format!("a row of table `{}`", self.name)))?;
 
         self.availability = chunk.availability;
         self.advanced = Some(chunk.end);

@@ -45,9 +45,9 @@ pub(super) struct Schemas {
 
 fn blame(error: RecordError) -> Error {
     match error.fault {
-        Fault::Record => Error::Rejected(error.to_string()),
+        Fault::Record | Fault::Tombstone => Error::Rejected(error.to_string()),
         Fault::Outage => Error::Unavailable(error.to_string()),
-        Fault::Setup => Error::Failed(error.to_string()),
+        Fault::Setup | Fault::Truncation => Error::Failed(error.to_string()),
     }
 }
 

@@ -43,7 +43,14 @@ pub(super) async fn compare_keys(
     }
 
     let options = runtime.reader_options.clone();
-    let mut reader = TopicReader::open(client, topic, &options, &Positions::new()).await?;
+    let mut reader = TopicReader::open(
+        client,
+        topic,
+        &options,
+        &Positions::new(),
+        Default::default(),
+    )
+    .await?;
     let mut starts = list_offsets(client, topic, complete, OffsetAt::Earliest).await?;
     let ends = list_offsets(client, topic, complete, OffsetAt::LastStable).await?;
     starts.retain(|partition, start| *start < ends[partition]);

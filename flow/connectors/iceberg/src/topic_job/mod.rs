@@ -105,8 +105,14 @@ pub async fn write_topic(
         let share = share.clamp(MERGED_FETCH_BYTES_MIN, i32::MAX as usize);
         options.fetch_bytes = options.fetch_bytes.min(share as i32);
     }
-    let mut reader =
-        TopicReader::open(&client, &context.topic, &options, runtime.job.positions()).await?;
+    let mut reader = TopicReader::open(
+        &client,
+        &context.topic,
+        &options,
+        runtime.job.positions(),
+        Default::default(),
+    )
+    .await?;
 
     let mut sink = open_sink(runtime, section, memory_bytes).await?;
     let known: Option<String> = position(runtime.job.positions(), TABLE_UUID)?;

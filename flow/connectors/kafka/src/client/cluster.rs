@@ -68,7 +68,7 @@ pub(crate) fn connect(
         }
     }
     for (key, value) in options {
-        properties.push((key.clone(), context.secrets.substitute_in(key, &value.0)?));
+        properties.push((key.clone(), context.secrets.substitute(key, &value.0)?));
     }
     let cluster = ClusterConfig {
         bootstrap: parse_bootstrap(&context.resolve(url)?)?,

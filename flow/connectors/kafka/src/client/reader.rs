@@ -90,7 +90,7 @@ pub struct Polled {
 }
 
 /// The position to store beside a partition's offset, by which a truncation of the log is noticed.
-/// It repeats the offset, because an older release would advance that without it.
+/// It repeats the offset, to which alone the epochs apply.
 pub fn epoch_position(
     partition: i32,
     offset: i64,
@@ -120,19 +120,9 @@ pub struct TopicReader {
 }
 
 impl TopicReader {
-    /// Finds the partitions and their offsets. The reader fails if a log no longer fits them.
+    /// Finds the partitions and their offsets. If a log no longer fits them, the reader fails, or
+    /// moves as `recovery` allows and then has [warnings](Self::take_warnings).
     pub async fn open(
-        client: &Arc<Client>,
-        name: &str,
-        options: &ReaderOptions,
-        positions: &Positions,
-    ) -> Result<Self> {
-        Self::open_with(client, name, options, positions, Recovery::default()).await
-    }
-
-    /// As [`Self::open`], for a reader that may move by itself and then has
-    /// [warnings](Self::take_warnings).
-    pub async fn open_with(
         client: &Arc<Client>,
         name: &str,
         options: &ReaderOptions,

@@ -31,7 +31,14 @@ impl WholeTopic {
             fetch_bytes: FETCH_BYTES,
         };
         client.forget(topic);
-        let mut reader = TopicReader::open(client, topic, &options, &Positions::new()).await?;
+        let mut reader = TopicReader::open(
+            client,
+            topic,
+            &options,
+            &Positions::new(),
+            Default::default(),
+        )
+        .await?;
         let ends = list_offsets(client, topic, &reader.starts, OffsetAt::LastStable).await?;
         let mut unread = reader.starts.clone();
         unread.retain(|partition, start| *start < ends[partition]);

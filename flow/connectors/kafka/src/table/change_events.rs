@@ -18,7 +18,7 @@ use super::layout::{Layout, Metadata};
 use super::rows::for_each_batch;
 use crate::reconcile::is_same_table;
 
-pub(super) const UNUSABLE_TOMBSTONE: &str = "a tombstone follows no deletion, so compaction may have removed \
+const UNUSABLE_TOMBSTONE: &str = "a tombstone follows no deletion, so compaction may have removed \
     one; to apply it, the topic must have one table, whose PRIMARY KEY is in the record's key";
 
 /// What the checkpoint of a partition keeps of its events.
@@ -117,7 +117,7 @@ impl ChangeEvents {
                 // Our sources have deleted the row under a former key, and nothing else is left of it.
                 None if self.reads_all && table_of_tombstone(&entry.0).is_some() => {}
                 None => {
-                    let cause = RecordError::of(Fault::Record, UNUSABLE_TOMBSTONE);
+                    let cause = RecordError::of(Fault::Tombstone, UNUSABLE_TOMBSTONE);
                     decoded.tolerated.push((offset, Outcome::Skipped(cause)));
                 }
             }

@@ -337,7 +337,7 @@ impl Comparison {
             .decode(partition, &[entry])
             .map_err(Error::from)
         {
-            Err(Error::Failed(_)) => Ok(Decoded::default()),
+            Err(Error::Failed(_) | Error::Denied(_)) => Ok(Decoded::default()),
             decoded => decoded,
         }
     }
@@ -350,7 +350,7 @@ impl Comparison {
     ) -> Result<Option<Row>> {
         match self.events.as_ref().zip(entry.0.key) {
             Some((events, key)) => match events.deletion(partition, entry, key) {
-                Err(Error::Failed(_)) => Ok(None),
+                Err(Error::Failed(_) | Error::Denied(_)) => Ok(None),
                 deletion => deletion,
             },
             None => Ok(self

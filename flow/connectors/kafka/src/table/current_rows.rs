@@ -13,7 +13,6 @@ use flow_state::Result;
 use thalweg_client::{Fetcher, TopicPartition};
 use thalweg_model::batch::Record;
 
-use super::change_events::UNUSABLE_TOMBSTONE;
 use super::decoder::{Decoded, Entry, RecordDecoder};
 use super::second_reading::SecondReading;
 use crate::reconcile::{KeySigns, LatestRecords, SharedKeys, Version};
@@ -195,7 +194,7 @@ impl CurrentRows {
         let end = self.end(partition);
         decoded.tolerated.retain(|(offset, outcome)| {
             *offset >= end
-                || !matches!(outcome, Outcome::Skipped(it) if it.cause == UNUSABLE_TOMBSTONE)
+                || !matches!(outcome, Outcome::Skipped(it) if it.fault == flow_format::Fault::Tombstone)
         });
     }
 }

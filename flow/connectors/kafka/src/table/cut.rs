@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use flow_connector_api::table::{CommitNumbers, Cut, Transactional};
+use flow_connector_api::table::{CommitNumbers, Cut, Transactional, Unfinished};
 use flow_state::{Error, Result, clock};
 use thalweg_client::tables::{DEFINITION, STATE};
 use thalweg_client::{Client, OffsetAt};
@@ -269,18 +269,19 @@ impl KafkaSource {
         }
     }
 
-    pub(super) fn unfinished_work(&self) -> Option<&'static str> {
+    pub(super) fn unfinished_work(&self) -> Option<Unfinished> {
         if self.is_in_backfill() {
-            Some("still reading the existing rows of")
+            Some(Unfinished::Backfill)
         } else if self.may_have_outdated_rows() {
-            Some("reading the compacted or reordered history of")
+            Some(Unfinished::History)
         } else if self.used_columns.are_outdated() {
-            Some(super::ALTERED_INPUT)
+            Some(Unfinished::AlteredInput)
         } else {
             let is_behind = |it: &Partition| {
                 it.is_before(it.snapshot_end.max(it.first_end.unwrap_or(i64::MAX)))
             };
-            (self.snapshot_check_due.is_some() || self.any(is_behind)).then_some("catching up with")
+            (self.snapshot_check_due.is_some() || self.any(is_behind))
+                .then_some(Unfinished::Backlog)
         }
     }
 }

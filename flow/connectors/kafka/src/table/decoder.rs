@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use flow_connector_api::table::spread;
-use flow_format::change_event::is_truncation;
 use flow_format::{Decoder, Fault, HeaderIds, Outcome, RecordError, TextDecoder, text_or_hex};
 use flow_model::{Changelog, Kind, Need, Row, Value};
 use thalweg_client::TopicPartition;
@@ -245,7 +244,7 @@ impl RecordDecoder {
                         decoded.tolerated.push((offset, outcome));
                     }
                 }
-                Err(error) if self.reports_truncations && is_truncation(&error) => {
+                Err(error) if self.reports_truncations && error.fault == Fault::Truncation => {
                     decoded.truncations.push(offset)
                 }
                 Err(mut error) if error.fault != Fault::Record && !self.awaits_corrections => {

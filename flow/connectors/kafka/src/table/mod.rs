@@ -48,9 +48,6 @@ use layout::{Layout, Metadata};
 use scan::Scan;
 use writer::WriterOptions;
 
-/// What an incomplete view is doing while the records of an input have another definition than its own.
-pub const ALTERED_INPUT: &str = "using a column or a key that was altered in";
-
 const PLAIN: &str = "kafka";
 const UPSERT: &str = "upsert-kafka";
 const BOOTSTRAP: &str = "properties.bootstrap.servers";

@@ -39,11 +39,6 @@ impl TableFormat {
         Ok(parts.try_for_each(|part| part.format.register())?)
     }
 
-    /// The rows between the two positions of `fetched`.
-    pub fn decode(&self, fetched: &Fetched, needs: &[Need]) -> Result<Vec<Row>> {
-        self.decode_where(fetched, needs, |_| true)
-    }
-
     /// Returns the number of records, and those of the needed columns that come from their values.
     /// Returns `None` if the format gives only rows, and at a bad record, which [`Self::decode`] reports.
     pub fn decode_columns(
@@ -77,8 +72,8 @@ impl TableFormat {
         self.0.key.as_ref().is_some_and(|key| key.format.is_raw())
     }
 
-    /// As [`Self::decode`], for the records that `is_wanted` accepts.
-    pub fn decode_where(
+    /// The rows between the two positions of `fetched`, of the records that `is_wanted` accepts.
+    pub fn decode(
         &self,
         fetched: &Fetched,
         needs: &[Need],
@@ -167,7 +162,9 @@ mod tests {
         };
 
         let format = TableFormat::parse(&table).unwrap();
-        let rows = format.decode(&fetched, &[Need::All, Need::All]).unwrap();
+        let rows = format
+            .decode(&fetched, &[Need::All, Need::All], |_| true)
+            .unwrap();
         assert_eq!(rows.len(), 2);
         assert!(rows[0].kind.adds());
         assert_eq!(rows[0].values, ["a".into(), Value::Int(7)]);

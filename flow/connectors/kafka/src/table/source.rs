@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use flow_connector_api::Record;
 use flow_connector_api::table::{
     Availability, Context, Cut, Emit, Intake, PartitionOffsets, RepairStep, Source, StoredKeys,
-    Transactional,
+    Transactional, Unfinished,
 };
 use flow_engine::{CHUNK_ROWS, Prepared};
 use flow_format::{Fault, Outcome, RecordError};
@@ -467,7 +467,11 @@ impl KafkaSource {
                 .is_none_or(|it| it.0.offset.value() < searched_until);
             let mut decoded = match self.decode(&partition, &entries, intake) {
                 // Later records may undo the cause, such as the renaming of a column.
-                Err(error) if error.fault == Fault::Setup && awaits_corrections && !is_searched => {
+                Err(error)
+                    if matches!(error.fault, Fault::Setup | Fault::Truncation)
+                        && awaits_corrections
+                        && !is_searched =>
+                {
                     self.is_search_due = true;
                     return Ok(Some(entries[0].0.offset.value()));
                 }
@@ -744,11 +748,7 @@ impl Source for KafkaSource {
         }
     }
 
-    fn read(&mut self, index: usize, mut emit: &mut Emit<'_>) -> Result<()> {
-        self.read_into(index, &mut emit)
-    }
-
-    fn read_into(&mut self, index: usize, intake: &mut dyn Intake) -> Result<()> {
+    fn read(&mut self, index: usize, intake: &mut dyn Intake) -> Result<()> {
         self.last_read = index;
         if let Some(current) = self.current_rows.as_mut().filter(|it| it.is_searching()) {
             return current.step();
@@ -796,7 +796,7 @@ impl Source for KafkaSource {
         self.check_source_types(planned)
     }
 
-    fn incomplete(&self) -> Option<&'static str> {
+    fn incomplete(&self) -> Option<Unfinished> {
         self.unfinished_work()
     }
 

@@ -7,6 +7,7 @@ use flow_connector_api::content::{Compression, Decompressor, decode_body};
 use flow_connector_api::http::{client_builder, retry_later};
 use flow_connector_api::lines::{Line, Lines};
 use flow_connector_api::source::{Chunk, Output, Positions, Source};
+use flow_connector_api::source_host::Host;
 use flow_connector_api::values::{Span, Text, host_of, parse_url};
 use flow_connector_api::{Backoff, Context, Endpoint, Error, RECORD_BYTES_MAX, Record, Result};
 use futures::{SinkExt, StreamExt};
@@ -86,7 +87,13 @@ impl Endpoint for Http {
 
 #[async_trait(?Send)]
 impl Source for Http {
-    async fn read(&self, context: &Context, _: Positions, output: &Output) -> Result<()> {
+    async fn read(
+        &self,
+        _: &dyn Host,
+        context: &Context,
+        _: Positions,
+        output: &Output,
+    ) -> Result<()> {
         let url = parse_endpoint(&context.resolve(&self.endpoint)?)?;
         let headers = http::headers(context, &self.headers, self.user_agent.as_ref())?;
         if url.scheme().starts_with("ws") {

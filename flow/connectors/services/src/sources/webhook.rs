@@ -9,6 +9,7 @@ use bytes::Bytes;
 use flow_connector_api::content::decode_body;
 use flow_connector_api::http_server::{self, HalfClose};
 use flow_connector_api::source::{Chunk, Output, Positions, Source};
+use flow_connector_api::source_host::Host;
 use flow_connector_api::values::Text;
 use flow_connector_api::{Context, Endpoint, Error, Result};
 use flow_transforms::json;
@@ -68,7 +69,13 @@ impl Endpoint for Webhook {
 
 #[async_trait(?Send)]
 impl Source for Webhook {
-    async fn read(&self, context: &Context, _: Positions, output: &Output) -> Result<()> {
+    async fn read(
+        &self,
+        _: &dyn Host,
+        context: &Context,
+        _: Positions,
+        output: &Output,
+    ) -> Result<()> {
         let token = self.token.as_ref().map(|text| context.resolve(text));
         let token = token.transpose()?;
         if token.as_deref() == Some("") {

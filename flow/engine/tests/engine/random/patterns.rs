@@ -122,7 +122,8 @@ impl Case {
             )
         }));
 
-        let Ok(plan) = flow_sql::plan(&format!("{TABLE}{query}"), Zone::UTC, &ByKey) else {
+        let Ok(plan) = flow_sql::plan(&format!("{TABLE}{query}"), Zone::UTC, &ByKey, None, None)
+        else {
             return Self {
                 query,
                 rows,

@@ -82,7 +82,7 @@ impl Cluster {
             catalog: own.clone(),
             result_table: None,
         };
-        flow_sql::plan_in_cluster(script, Zone::UTC, &*own, None, Some(cluster))
+        flow_sql::plan(script, Zone::UTC, &*own, None, Some(cluster))
             .map_err(|errors| errors[0].message.clone())
     }
 }

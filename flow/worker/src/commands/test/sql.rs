@@ -43,7 +43,7 @@ fn is_named(table: &Table, name: &str) -> bool {
 fn take_tables(script: &mut Script, tables: &mut BTreeMap<String, String>) -> Result<()> {
     let located = |error| format!("{}:{error}", script.file);
     let (statements, mut rest) = (
-        flow_sql::split_with_positions(&script.text).map_err(located)?,
+        flow_sql::split(&script.text).map_err(located)?,
         String::new(),
     );
     let mut session = Session::new(Zone::UTC, &BuiltIn).with_catalog(fixtures::empty_cluster());
@@ -58,7 +58,7 @@ fn take_tables(script: &mut Script, tables: &mut BTreeMap<String, String>) -> Re
             }
             tables.insert(
                 new.table.name.clone(),
-                flow_sql::declaration_with(&new.table, new.watermark),
+                flow_sql::declaration(&new.table, new.watermark),
             );
         } else {
             rest += &"\n".repeat((at.line - 1).saturating_sub(rest.matches('\n').count()));

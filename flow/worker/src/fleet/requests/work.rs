@@ -31,7 +31,7 @@ impl Work {
         Ok(match self {
             Self::TakeSavepoint { script, name } => {
                 let (savepoint, job) = (Savepoint::new(job, &name)?, script.plan_again(job)?);
-                savepoint::take_with(&savepoint, Some(job), home, warn)?
+                savepoint::take(&savepoint, Some(job), home, warn)?
                     .bytes
                     .into()
             }

@@ -9,7 +9,6 @@ use flow_runtime::job::Job;
 use flow_state::Result;
 use flow_state::cluster::ClusterConfig;
 use thalweg_client::Client;
-use thalweg_client::sql::CatalogUse;
 
 use super::own_topics::{Resources, resources, side_effects};
 
@@ -48,7 +47,7 @@ pub(super) async fn check(job: &Job, cluster: &ClusterConfig) -> Result<Resource
     }
 
     let used = resources(job, cluster).await?;
-    let CatalogUse { reads, writes, .. } = &used.catalog;
+    let Resources { reads, writes, .. } = &used;
     let read = reads
         .iter()
         .find(|it| is_internal(it) && !flow_dataflow::is_state_topic(it));

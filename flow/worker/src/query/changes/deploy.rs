@@ -102,11 +102,11 @@ impl Change {
                 .await?;
             proposal.start_over(&registry, cluster).await?;
         } else if starts_over {
-            let causes = proposal.plan.refusal.unwrap_or_default();
-            let cause = causes
-                .lines()
-                .find_map(|it| it.strip_prefix("- ")?.split_once(" has changed, so"))
-                .map_or("the kind of its rows", |it| it.0);
+            let cause = proposal
+                .plan
+                .conflict
+                .as_deref()
+                .unwrap_or("the kind of its rows");
             return Err(format!("{cause} would change, so the new rows cannot replace those in its topic; CREATE OR REPLACE MATERIALIZED VIEW \
                 computes `{table}` and the views on top of it again. Otherwise create the new query under another name, or use DROP TABLE first").into());
         }
@@ -201,7 +201,7 @@ impl Change {
         let mut script = self
             .shared
             .script(&format!("{name}.sql"), new.script.clone());
-        let mut job = script.resolve(Some(name), Purpose::DEPLOY, None, || {
+        let mut job = script.resolve(None, Some(name), Purpose::DEPLOY, None, || {
             Ok(Arc::clone(catalog))
         })?;
         if new.replaces
@@ -213,10 +213,13 @@ impl Change {
         // In a new statement, `*` has the columns of today.
         if new.replaces && new.script.contains('*') {
             let mut current = script.clone();
-            let planned =
-                current.resolve(Some(name), Purpose::DEPLOY.resetting(true), None, || {
-                    Ok(Arc::clone(catalog))
-                });
+            let planned = current.resolve(
+                None,
+                Some(name),
+                Purpose::DEPLOY.resetting(true),
+                None,
+                || Ok(Arc::clone(catalog)),
+            );
             let width = |job: &Job| job.plan.sinks[0].table.columns.len();
             if let Some(wider) = planned.ok().filter(|it| width(it) > width(&job)) {
                 (job, script) = (wider, current);

@@ -3,9 +3,6 @@
 use flow_query::Error;
 use flow_sql::SqlError;
 
-use super::needs;
-use crate::fleet::registry::is_denial;
-
 /// Why a statement has failed.
 pub(in crate::query) enum Failure {
     Planning(SqlError),
@@ -26,12 +23,9 @@ impl From<Error> for Failure {
 
 impl From<flow_state::Error> for Failure {
     fn from(error: flow_state::Error) -> Self {
-        let cause = error.to_string();
-        Self::Running(
-            match cause.starts_with(needs::REFUSAL) || is_denial(&cause) {
-                true => Error::denied(cause),
-                false => Error::invalid(cause),
-            },
-        )
+        Self::Running(match error {
+            flow_state::Error::Denied(cause) => Error::denied(cause),
+            other => Error::invalid(other),
+        })
     }
 }

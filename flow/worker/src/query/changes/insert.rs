@@ -8,7 +8,6 @@ use flow_state::Result;
 use thalweg_model::acl::Operation;
 
 use super::{Change, Needs, Origin, confine};
-use crate::fleet::registry::is_denial;
 
 impl Change {
     pub(super) async fn insert(&self, rows: NewRows) -> Result<String> {
@@ -32,7 +31,7 @@ impl Change {
             if rows.is_declared {
                 return Err("here, INSERT takes only a table of the cluster, without a declaration or a hint".to_owned().into());
             }
-            let topics = confine::check(&job, cluster).await?.catalog.writes;
+            let topics = confine::check(&job, cluster).await?.writes;
             let needs = Needs::of("Insert", &job.plan.sinks[0].table.name);
             self.authorize(
                 topics
@@ -61,15 +60,21 @@ impl Change {
         let topic = topic.map(str::to_owned);
         let table = self.shared.cached.turns.of_table(&sink.name);
         let _turn = table.read().await;
-        let running = RunningJob::start(job.in_cluster(cluster), self.shared.environment.clone())?;
+        let running = RunningJob::start(
+            None,
+            job.in_cluster(cluster),
+            self.shared.environment.clone(),
+        )?;
         running.ended().await;
         match running.status().error {
             Some(error) => {
                 // The brokers blame the cluster if a producer may write no topic at all.
-                if let Some(needs) = needs.filter(|_| is_denial(&error)) {
-                    needs
-                        .check_topics(self.shared.catalog.client().await?)
-                        .await?;
+                if let Some(needs) = needs
+                    && let Ok(client) = self.shared.catalog.client().await
+                    && let denial @ Err(flow_state::Error::Denied(_)) =
+                        needs.check_topics(client).await
+                {
+                    denial?;
                 }
                 Err(error.into())
             }

@@ -195,6 +195,9 @@ impl Change {
         }
         let (reply, verdict) = oneshot::channel();
         let _ = self.messages.send(Message::Authorize(needs, reply));
-        Ok(verdict.await.map_err(|_| Error::Stopped)??)
+        verdict
+            .await
+            .map_err(|_| Error::Stopped)?
+            .map_err(Error::Denied)
     }
 }

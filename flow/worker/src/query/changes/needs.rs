@@ -1,9 +1,9 @@
 //! The ACLs that a remote user needs for a change.
 
-use flow_state::Result;
 use flow_state::names::{client_id, jobs_topic, status_topic, topic_name};
-use serde::Serialize;
+use flow_state::{Error, Result};
 use thalweg_client::Client;
+use thalweg_client::sql::Statement;
 use thalweg_model::acl::{Operation, ResourceType};
 
 use super::own_topics::Resources;
@@ -11,27 +11,17 @@ use crate::query::permissions;
 
 /// The action of a statement that creates or replaces a job.
 pub(super) const DEPLOY_JOB: &str = "DeployJob";
-/// Starts the error for a missing right, as in the console.
-pub(in crate::query) const REFUSAL: &str = "cannot run this statement: that needs";
 
-/// A request for authorization, as `crates/api/src/jobs/authorization.rs` reads it.
-#[derive(Serialize)]
-pub(in crate::query) struct Needs {
-    /// The name of the change in the audit log.
-    action: &'static str,
-    /// The job or the table.
-    name: String,
-    /// Kafka's codes for each operation and resource type, and the name of the resource.
-    needs: Vec<(i8, i8, String)>,
-}
+/// A request for authorization.
+pub(in crate::query) struct Needs(pub(in crate::query) Statement);
 
 impl Needs {
     pub(in crate::query) fn of(action: &'static str, name: &str) -> Self {
-        Self {
-            action,
+        Self(Statement {
+            action: action.to_owned(),
             name: name.to_owned(),
             needs: Vec::new(),
-        }
+        })
     }
 
     /// Returns what a job would need of the worker's rights, apart from those on its own state.
@@ -42,10 +32,10 @@ impl Needs {
     ) -> Result<Self> {
         let existing = client.all_topics().await?;
         let mut needs = Self::of(DEPLOY_JOB, name);
-        for topic in &used.catalog.reads {
+        for topic in &used.reads {
             needs = needs.topic(&[Operation::Read], topic);
         }
-        for topic in &used.catalog.writes {
+        for topic in &used.writes {
             needs = needs.topic(&[Operation::Write], topic);
             if existing.iter().all(|it| it.name != *topic) {
                 needs = needs.topic(&[Operation::Create], topic);
@@ -60,6 +50,7 @@ impl Needs {
     /// Fails unless the client's own principal has the rights on the topics.
     pub(super) async fn check_topics(&self, client: &Client) -> Result<()> {
         let topics = self
+            .0
             .needs
             .iter()
             .filter(|it| it.1 == ResourceType::Topic.number());
@@ -68,14 +59,16 @@ impl Needs {
                 && !permissions::allows(client, operation, topic).await?
             {
                 let right = operation.name();
-                return Err(format!("{REFUSAL} {right} on topic '{topic}'").into());
+                return Err(Error::Denied(format!(
+                    "cannot run this statement: that needs {right} on topic '{topic}'"
+                )));
             }
         }
         Ok(())
     }
 
     fn with(mut self, operations: &[Operation], kind: ResourceType, name: &str) -> Self {
-        self.needs.extend(
+        self.0.needs.extend(
             operations
                 .iter()
                 .map(|it| (it.number(), kind.number(), name.to_owned())),

@@ -9,15 +9,15 @@ use flow_runtime::job::Job;
 use flow_state::Result;
 use flow_state::cluster::{Cluster, ClusterConfig};
 use futures::future::join_all;
-use thalweg_client::sql::CatalogUse;
 
 /// How long a table's servers have to show that they belong to another cluster.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a job uses of the worker's cluster.
 pub(in crate::query) struct Resources {
-    /// A name that ends with `*` stands for all topics with that prefix.
-    pub(in crate::query) catalog: CatalogUse,
+    /// The topics that it reads. A name that ends with `*` stands for all topics with that prefix.
+    pub(super) reads: BTreeSet<String>,
+    pub(super) writes: BTreeSet<String>,
     /// The groups that the script names, whose offsets the job would overwrite.
     pub(super) groups: BTreeSet<String>,
 }
@@ -29,25 +29,21 @@ pub(in crate::query) async fn resources(job: &Job, worker: &ClusterConfig) -> Re
     let sources = Vec::from_iter(job.plan.sources.iter().map(|it| &it.table));
     let sinks = Vec::from_iter(job.plan.sinks.iter().map(|it| &it.table));
     let (sources, sinks) = futures::join!(own_tables(sources, &home), own_tables(sinks, &home));
-    let mut used = CatalogUse {
-        tables: job.definitions().clone(),
-        reads: topics(&sources, &home).await?,
-        writes: &topics(&sinks, &home).await? | &side_effects_of(&sources, &sinks),
-    };
     let named = sources
         .iter()
         .filter_map(|it| it.options.get("properties.group.id"));
-    let mut groups = BTreeSet::from_iter(named.map(str::to_owned));
+    let mut used = Resources {
+        reads: topics(&sources, &home).await?,
+        writes: &topics(&sinks, &home).await? | &side_effects_of(&sources, &sinks),
+        groups: named.map(str::to_owned).collect(),
+    };
     if let Some(connector) = &job.connector {
-        groups.extend(connector.group().map(str::to_owned));
+        used.groups.extend(connector.group().map(str::to_owned));
         let (read, written) = connector.topics();
         used.reads.extend(read);
         used.writes.extend(written);
     }
-    Ok(Resources {
-        catalog: used,
-        groups,
-    })
+    Ok(used)
 }
 
 /// Returns the side effects of the tables without servers.

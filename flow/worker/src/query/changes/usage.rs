@@ -235,7 +235,7 @@ impl Deployed {
             match changelog::read_manifest(&registry.client, name).await {
                 Ok(Some(it)) if it.reads(&location) || it.writes(&location) => return refuse(name),
                 // These credentials may not read that job's changelog.
-                Ok(_) | Err(Error::Failed(_)) => {}
+                Ok(_) | Err(Error::Failed(_) | Error::Denied(_)) => {}
                 Err(error) => return Err(error),
             }
         }

@@ -3,35 +3,29 @@
 use std::sync::Arc;
 
 use flow_runtime::catalog::{LiveCatalog, Rights};
-use flow_runtime::change::{ChangeFlags, OtherRows};
+use flow_runtime::change::{ChangeFlags, Consent, OtherRows};
 use flow_runtime::job::{Job, check_name};
 use flow_runtime::script::{Purpose, Script};
 use flow_state::Result;
 use flow_state::cluster::ClusterConfig;
 use flow_state::names::jobs_topic;
 use serde_json::{Value, json};
-use thalweg_client::sql::{CatalogUse, Event, Problem};
+use thalweg_client::sql::{Event, Options, Problem};
 
+use super::caller::Caller;
 use super::problem;
-use super::protocol::Caller;
 use crate::fleet::proposal::Proposal;
 use crate::fleet::registry::{Deployment, Registry};
 use crate::query::changes::needs::Needs;
 use crate::query::changes::own_topics::resources;
 use crate::query::interpreter::Entrance;
 
-type SetFlag = fn(&mut ChangeFlags);
-
-/// The flags of `deploy` that the console offers if a refusal names them.
-const FLAGS: [(&str, SetFlag); 4] = [
-    ("allow-drop", |it| it.allow_drop = true),
-    ("no-replay", |it| it.no_replay = true),
-    ("other-rows=delete", |it| {
-        it.other_rows = Some(OtherRows::Delete)
-    }),
-    ("other-rows=keep", |it| {
-        it.other_rows = Some(OtherRows::Keep)
-    }),
+/// The flags of `deploy` that the console offers after a refusal.
+const FLAGS: [(&str, Consent); 4] = [
+    ("allow-drop", Consent::AllowDrop),
+    ("no-replay", Consent::NoReplay),
+    ("other-rows=delete", Consent::DeleteOtherRows),
+    ("other-rows=keep", Consent::KeepOtherRows),
 ];
 
 pub(super) async fn script(
@@ -40,11 +34,10 @@ pub(super) async fn script(
     zone: String,
     name: &str,
     rights: Arc<Rights>,
+    options: &Options,
     caller: &mut Caller,
-) -> Result<(CatalogUse, Event), Problem> {
-    let file = check_name(name)
-        .map_err(|cause| problem(cause.replace("; set one with --name", "")))?
-        + ".sql";
+) -> Result<Event, Problem> {
+    let file = check_name(name).map_err(problem)? + ".sql";
     let script = Script {
         zone,
         ..Script::new(&file, sql)
@@ -53,6 +46,7 @@ pub(super) async fn script(
         &LiveCatalog::new(cluster.clone(), Some(rights)),
         script,
         name,
+        options,
         caller,
     )
     .await;
@@ -77,14 +71,15 @@ async fn check(
     catalog: &Arc<LiveCatalog>,
     mut script: Script,
     name: &str,
+    options: &Options,
     caller: &mut Caller,
-) -> Result<(CatalogUse, Event)> {
+) -> Result<Event> {
     let registry = Registry::new(Arc::clone(catalog.client().await?));
     let deployed: Option<Deployment> = registry.read(jobs_topic()).await?.get(name)?;
     if let Some(deployed) = &deployed {
         script.zone.clone_from(&deployed.script.zone);
     }
-    let mut job: Job = script.resolve(Some(name), Purpose::DEPLOY, None, || {
+    let mut job: Job = script.resolve(None, Some(name), Purpose::DEPLOY, None, || {
         Ok(Arc::clone(catalog))
     })?;
     job.check_deployable(&script.file)?;
@@ -92,14 +87,11 @@ async fn check(
         let message = "a script with functions or operators is compiled where it is written; use `thalweg-flow deploy`";
         return Err(message.to_owned().into());
     }
-    job.change = flags(&caller.extensions.accept)?;
-    // The proposal reads the job's tables, so the user's rights come first. An older broker checks
-    // the topics afterwards.
+    job.change = flags(&options.accept)?;
+    // The proposal reads the job's tables, so the user's rights come first.
     let used = resources(&job, &catalog.cluster).await?;
-    if caller.extensions.authorizes {
-        let needs = Needs::of_job(name, &used, &registry.client).await?;
-        caller.authorize(needs).await?;
-    }
+    let needs = Needs::of_job(name, &used, &registry.client).await?;
+    caller.authorize(needs).await?;
     let verdict = Event::Checked {
         exists: deployed.is_some(),
         is_paused: deployed.is_some_and(|it| it.is_paused),
@@ -107,23 +99,16 @@ async fn check(
     };
 
     let proposal = Proposal::new(&registry, &catalog.cluster, script, &job, false).await?;
-    if !caller.extensions.dry_run {
+    if !options.dry_run {
         proposal.plan.check()?;
     }
-    if caller.extensions.plans {
-        let deployment = (!proposal.is_unchanged).then_some(&proposal.deployment);
-        caller
-            .send(json!({"plan": shown(&proposal), "deployment": deployment}))
-            .await;
-    } else if proposal.plan.replays {
-        // Such a broker would not store the version that runs during the replay.
-        return Err(
-            "upgrade the brokers to make this change here, or use `thalweg-flow deploy`"
-                .to_owned()
-                .into(),
-        );
-    }
-    Ok((used.catalog, verdict))
+    let deployment = (!proposal.is_unchanged).then(|| json!(proposal.deployment));
+    let change = Event::Change {
+        plan: shown(&proposal),
+        deployment: deployment.and_then(|it| it.as_object().cloned()),
+    };
+    caller.send(change).await;
+    Ok(verdict)
 }
 
 fn flags(accepted: &[String]) -> Result<ChangeFlags, String> {
@@ -137,11 +122,16 @@ fn flags(accepted: &[String]) -> Result<ChangeFlags, String> {
         ));
     }
     let mut flags = ChangeFlags::default();
-    for (_, set) in FLAGS
+    for (_, consent) in FLAGS
         .iter()
         .filter(|(name, _)| accepted.iter().any(|it| it == name))
     {
-        set(&mut flags);
+        match consent {
+            Consent::AllowDrop => flags.allow_drop = true,
+            Consent::NoReplay => flags.no_replay = true,
+            Consent::DeleteOtherRows => flags.other_rows = Some(OtherRows::Delete),
+            Consent::KeepOtherRows => flags.other_rows = Some(OtherRows::Keep),
+        }
     }
     Ok(flags)
 }
@@ -160,7 +150,7 @@ fn shown(proposal: &Proposal) -> Value {
     steps.extend(outcome.lines().map(str::to_owned));
     let named = FLAGS
         .iter()
-        .map(|it| it.0)
-        .filter(|name| outcome.contains(&format!("--{}", name.replace('=', " "))));
+        .filter(|it| plan.consents.contains(&it.1))
+        .map(|it| it.0);
     json!({"steps": steps, "requires": Vec::from_iter(named)})
 }

@@ -1,7 +1,7 @@
 //! Serves the SQL of the web console, which brokers pass on through a topic.
 
+mod caller;
 mod check;
-mod protocol;
 mod statements;
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use flow_runtime::job::Environment;
 use flow_state::names::pool;
 use thalweg_client::Client;
 use thalweg_client::sql::{
-    Event, HEARTBEAT_INTERVAL, Invitation, Listener, Problem, Request, TunnelError, UNKNOWN_REQUEST,
+    Event, HEARTBEAT_INTERVAL, Invitation, Listener, Problem, Request, TunnelError,
 };
 use thalweg_model::ErrorCode;
 use thalweg_wire::messages::DescribeAclsRequest;
@@ -21,7 +21,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{interval, sleep};
 
 use super::catalog::ClusterCatalog;
-use protocol::{Caller, Extensions};
+use caller::Caller;
 
 /// Further queries are refused. Deployments do not count, so that endless queries cannot block
 /// them.
@@ -30,6 +30,8 @@ const REQUESTS_MAX: usize = 8;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// After an error, such as a missing ACL.
 const ERROR_PAUSE: Duration = Duration::from_secs(3);
+
+const UNKNOWN_REQUEST: &str = "the worker does not know this request; upgrade the brokers if they are older than 0.6.0, and otherwise thalweg-flow";
 
 /// What the requests of a process share.
 pub(super) struct Console {
@@ -112,7 +114,7 @@ impl Console {
             return Ok(());
         }
         let mut listener = loop {
-            match Listener::open_in(Arc::clone(&client), pool()).await {
+            match Listener::open(Arc::clone(&client), pool()).await {
                 Ok(Some(listener)) => break listener,
                 Ok(None) => sleep(RETRY_PAUSE).await,
                 Err(error) => return Err(error.to_string()),
@@ -143,11 +145,7 @@ impl Console {
             return Ok(());
         };
         let ((lines, mut events), (replies, verdicts)) = (mpsc::channel(1), mpsc::channel(1));
-        let mut caller = Caller {
-            extensions: Extensions::of(&request),
-            lines,
-            verdicts,
-        };
+        let mut caller = Caller { lines, verdicts };
         // A task of its own, so that planning and reading do not hold up heartbeats. Dropping the
         // set cancels it.
         let mut work = tokio::task::JoinSet::new();
@@ -199,38 +197,28 @@ impl Console {
                 sql,
                 zone,
                 readable,
+                options,
             } => {
                 let _slot = self.slots.try_acquire().map_err(busy)?;
-                statements::run(self, &sql, zone, rights(readable), caller).await
+                statements::run(self, &sql, zone, rights(readable), options.user, caller).await
             }
             Request::Plan {
                 sql,
                 zone,
                 name,
                 readable,
+                options,
             } => {
-                let (catalog, verdict) =
-                    check::script(cluster, sql, zone, &name, rights(readable), caller).await?;
-                caller.send(Event::Planned(catalog)).await;
-                Ok(verdict)
-            }
-            // A broker of 0.3.0 would store the script without the definitions of its tables.
-            Request::Check { sql, zone, name } => {
-                match check::script(
+                check::script(
                     cluster,
                     sql,
                     zone,
                     &name,
-                    rights(Default::default()),
+                    rights(readable),
+                    &options,
                     caller,
                 )
-                .await?
-                {
-                    (catalog, verdict) if catalog.tables.is_empty() => Ok(verdict),
-                    _ => Err(problem(
-                        "upgrade the brokers to deploy this job here, or use `thalweg-flow deploy`",
-                    )),
-                }
+                .await
             }
         }
     }

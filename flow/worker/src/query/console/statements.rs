@@ -6,11 +6,10 @@ use flow_model::Zone;
 use flow_query::{Engine, LateNotices, RecordBatch};
 use flow_runtime::catalog::{LiveCatalog, Rights};
 use futures::TryStreamExt;
-use serde_json::json;
 use thalweg_client::sql::{Event, Problem};
 use thalweg_model::acl::Operation;
 
-use super::protocol::Caller;
+use super::caller::Caller;
 use super::{Console, located, problem};
 use crate::query::catalog::Restricted;
 use crate::query::changes::needs::Needs;
@@ -76,10 +75,11 @@ pub(super) async fn run(
     sql: &str,
     zone: String,
     rights: Arc<Rights>,
+    author: Option<String>,
     caller: &mut Caller,
 ) -> Result<Event, Problem> {
     Zone::parse(&zone).ok_or_else(|| problem(format!("unknown time zone '{zone}'")))?;
-    let statements: Statements = flow_sql::split_with_positions(sql).map_err(located)?.into();
+    let statements: Statements = flow_sql::split(sql).map_err(located)?.into();
     if statements.len() > STATEMENTS_MAX {
         return Err(problem(format!(
             "a request has at most {STATEMENTS_MAX} statements"
@@ -88,7 +88,7 @@ pub(super) async fn run(
     let (engine, catalog) = restricted(console, &rights);
     let client = Changes {
         origin: Origin::Console,
-        author: caller.extensions.user.clone(),
+        author,
         catalog,
         cached: Arc::clone(&console.catalog),
         engine,
@@ -121,7 +121,7 @@ impl Run<'_> {
             Reply::Done => {}
             Reply::Result(output) => self.send(output).await?,
             Reply::Changed { tag, created } => {
-                self.caller.send(json!({"completed": tag})).await;
+                self.caller.send(Event::Completed(tag)).await;
                 if let Some(topic) = created.filter(|_| index + 1 < statements.len()) {
                     self.add_if_readable(topic).await;
                 }

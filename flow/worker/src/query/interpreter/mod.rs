@@ -277,7 +277,7 @@ impl Interpreter {
         zone: Zone,
         entrance: &mut impl Entrance,
     ) -> Result<Output, Error> {
-        let (notices, batches) = self.client.engine.query_with_notices(sql, zone).await;
+        let (notices, batches) = self.client.engine.query(sql, zone).await;
         for notice in notices {
             entrance.warn(notice).await;
         }

@@ -17,7 +17,7 @@ use flow_sql::{KEY_COLUMN, ROW_PER_RECORD};
 use flow_state::cluster::ClusterConfig;
 use flow_state::{Error, Result};
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt, TryFutureExt, TryStreamExt};
+use futures::{StreamExt, TryFutureExt};
 use thalweg_client::Fetched;
 use thalweg_model::batch::Record;
 
@@ -71,7 +71,7 @@ impl TopicTable {
         store: &Arc<LazyStore>,
     ) -> Result<Self> {
         let (records, topic) = (&reading.records, reading.topic.as_str());
-        Sample::update_with(
+        Sample::update(
             &learned.sample,
             records,
             topic,
@@ -155,9 +155,7 @@ impl TopicTable {
         columns: &[usize],
         is_wanted: impl FnMut(&Record<'_>) -> bool,
     ) -> Result<Rows> {
-        let rows = self
-            .format
-            .decode_where(chunk, &self.needs(columns), is_wanted)?;
+        let rows = self.format.decode(chunk, &self.needs(columns), is_wanted)?;
 
         let timestamp = self.column(TIMESTAMP);
         let values = rows.into_iter().map(|mut row| {
@@ -217,11 +215,7 @@ impl Table for TopicTable {
         SourceType::parse(self.source_types.get(&self.fields[column].name)?)
     }
 
-    fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Rows>> {
-        self.scan_chunks(scan).map_ok(Chunk::into_rows).boxed()
-    }
-
-    fn scan_chunks(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Chunk>> {
+    fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Chunk>> {
         let chunks = |scan: TopicScan| {
             stream::try_unfold(scan, |mut scan| async {
                 Ok(scan.next().await?.map(|chunk| (chunk, scan)))

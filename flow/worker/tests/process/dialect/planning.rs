@@ -101,7 +101,7 @@ fn plan(query: &str) -> Result<Plan, String> {
         catalog: Arc::new(Cluster),
         result_table: Some("v"),
     };
-    flow_sql::plan_in_cluster(query, Zone::UTC, &Cluster, None, Some(cluster))
+    flow_sql::plan(query, Zone::UTC, &Cluster, None, Some(cluster))
         .map_err(|it| it[0].message.clone())
 }
 

@@ -97,7 +97,9 @@ impl Case<'_> {
     fn is_plain_copy(&self, version: &Version) -> bool {
         let is_copied =
             |it: &flow_plan::Source| it.needs_old_rows && !it.table.primary_key.is_empty();
-        let plan = || flow_sql::plan(&self.plain_script(version), Zone::UTC, &BuiltIn).unwrap();
+        let plan = || {
+            flow_sql::plan(&self.plain_script(version), Zone::UTC, &BuiltIn, None, None).unwrap()
+        };
         !self.sink.has_key() && plan().sources.iter().any(is_copied)
     }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use async_trait::async_trait;
 use flow_model::{DataType, Field, Value, Zone};
-use flow_query::{Catalog, Engine, Error, Result, Rows, STACK_BYTES, Scan, Table, TableName};
+use flow_query::{Catalog, Chunk, Engine, Error, Result, STACK_BYTES, Scan, Table, TableName};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 
@@ -52,9 +52,12 @@ impl Table for Changing {
         &self.fields
     }
 
-    fn scan(self: Arc<Self>, _: Scan) -> BoxStream<'static, Result<Rows>> {
+    fn scan(self: Arc<Self>, _: Scan) -> BoxStream<'static, Result<Chunk>> {
         let rows = (self.number >= self.settles_at).then(|| vec![vec![Value::Int(self.number)]]);
-        stream::iter([rows.ok_or_else(|| Error::outdated("changed"))]).boxed()
+        stream::iter([rows
+            .map(Chunk::Rows)
+            .ok_or_else(|| Error::outdated("changed"))])
+        .boxed()
     }
 }
 
@@ -76,7 +79,7 @@ fn each_attempt_at_a_query_has_its_own_notices() {
         let query = runtime.spawn(async move {
             let sql = format!("SELECT n FROM t WHERE n = {settles_at}");
             let engine = Engine::new(Arc::new(catalog), 1 << 24);
-            engine.query_with_notices(&sql, Zone::UTC).await
+            engine.query(&sql, Zone::UTC).await
         });
         let (notices, batches) = runtime.block_on(query).unwrap();
         let rows =

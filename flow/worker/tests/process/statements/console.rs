@@ -242,11 +242,12 @@ fn a_change_is_planned_before_it_is_deployed_and_drops_no_state_unasked() {
     cluster.becomes(rows, "north|2\nsouth|2\n");
 }
 
-/// Returns the worker's response to a request as earlier brokers send it, without extensions.
-fn ask_as_earlier_broker(broker: &Broker, request: &Value) -> String {
+/// Returns the worker's response to a request, and allows all that it asks for.
+fn ask(broker: &Broker, request: &Value) -> String {
     let mut tunnel = None;
     wait_until("a worker responds", || {
-        let connecting = Tunnel::connect(Arc::clone(&broker.client));
+        let connecting =
+            Tunnel::connect(Arc::clone(&broker.client), &thalweg_client::Pool::default());
         tunnel = broker.runtime.block_on(connecting).ok();
         tunnel.is_some()
     });
@@ -254,6 +255,9 @@ fn ask_as_earlier_broker(broker: &Broker, request: &Value) -> String {
     broker.runtime.block_on(async {
         tunnel.send(request.to_string().into_bytes()).await.unwrap();
         while let Some(line) = tunnel.receive().await.unwrap() {
+            if line.starts_with(br#"{"authorize":"#) {
+                tunnel.send(br#""allowed""#.to_vec()).await.unwrap();
+            }
             response.extend(line);
         }
     });
@@ -261,55 +265,60 @@ fn ask_as_earlier_broker(broker: &Broker, request: &Value) -> String {
 }
 
 #[test]
-fn what_earlier_brokers_cannot_pass_on_works_with_current_ones_and_on_the_command_line() {
+fn the_requests_of_a_broker_of_0_6_0_are_served_and_those_of_0_4_0_refused() {
     let cluster = Cluster::start("");
     cluster.psql(PAYMENTS).succeeds();
-    let advises = |kind: &str, sql: &str, command: &str| {
-        let fields =
-            json!({"sql": sql, "zone": "UTC", "name": "job", "readable": ["payments", "revenue"]});
-        let response = ask_as_earlier_broker(&cluster.broker, &json!({kind: fields}));
-        let remedy = format!("here, or use `thalweg-flow {command}`");
-        assert!(
-            response.contains("upgrade the brokers") && response.contains(&remedy),
-            "{response}"
-        );
+    let ask = |kind: &str, sql: &str, extensions: Option<Value>| {
+        let mut fields =
+            json!({"sql": sql, "zone": "UTC", "name": "job", "readable": ["payments"]});
+        if let Some(extensions) = extensions {
+            fields["extensions"] = extensions;
+        }
+        let response = ask(&cluster.broker, &json!({kind: fields}));
+        Vec::from_iter(response.lines().map(|it| it.parse::<Value>().unwrap()))
     };
-    let rows = "SELECT * FROM revenue ORDER BY shop";
-    let script = |value: &str| format!("CREATE TABLE {}", REVENUE.replace("sum(cents)", value));
-    let deploy = |sql: &str| {
-        cluster.workspace.write("job.sql", sql);
-        cluster.flow("deploy job.sql").succeeds();
-    };
+    let (insert, script) = (
+        "INSERT INTO payments VALUES ('south', 1)",
+        format!("CREATE TABLE {REVENUE}"),
+    );
+    for (kind, sql) in [("query", insert), ("plan", &script), ("check", &script)] {
+        let refusal = ask(kind, sql, None)[0]["error"]["message"].to_string();
+        assert!(refusal.contains("upgrade the brokers if they are older than 0.6.0"));
+    }
 
-    // A broker of 0.3.0 asks for a check, which has no tables of the catalog.
-    advises("check", "CREATE TABLE one AS SELECT 1 AS n", "deploy");
-    cluster
-        .workspace
-        .write("one.sql", "CREATE TABLE one AS SELECT 1 AS n");
-    cluster.flow("deploy one.sql").succeeds();
-    cluster.becomes("SELECT * FROM one", "1\n");
-    let put = |name: &str, sql: &str| {
-        let body = json!({"sql": sql, "replace": true});
-        assert_eq!(
-            cluster.request(false, "PUT", &format!("jobs/{name}"), &body),
-            ""
-        );
-    };
-    put("job", &script("sum(cents)"));
-    cluster.becomes(rows, "north|700\nsouth|300\n");
+    let lines = ask(
+        "query",
+        insert,
+        Some(json!({"authorizes": true, "user": null})),
+    );
+    assert_eq!(lines[0]["authorize"]["needs"], json!([[4, 2, "payments"]]));
+    assert_eq!(
+        lines[1..],
+        [
+            json!({"completed": "INSERT 0 1"}),
+            json!({"done": {"truncated": false}})
+        ]
+    );
+    let extensions =
+        json!({"authorizes": true, "plans": true, "dry_run": false, "accept": [], "user": null});
+    let lines = ask("plan", &script, Some(extensions));
+    assert_eq!(lines[0]["authorize"]["action"], "DeployJob");
+    assert_eq!(lines[1]["plan"]["requires"], json!([]));
+    assert_eq!(lines[1]["deployment"]["script"]["text"], script);
+    assert_eq!(
+        lines[2..],
+        [json!({"checked": {"exists": false, "zone": "UTC", "is_paused": false}})]
+    );
 
-    let insert = "INSERT INTO payments VALUES ('south', 1)";
-    advises("query", insert, "sql");
-    cluster.shell(insert).succeeds();
-    assert!(cluster.console(insert).contains(r#"{"done":"#));
-    cluster.becomes(rows, "north|700\nsouth|302\n");
-
-    advises("plan", &script("sum(cents * 2)"), "deploy");
-    deploy(&script("sum(cents * 2)"));
-    cluster.becomes(rows, "north|1400\nsouth|604\n");
-    advises("plan", &script("sum(cents * 3)"), "deploy");
-    put("job", &script("sum(cents * 3)"));
-    cluster.becomes(rows, "north|2100\nsouth|906\n");
+    // The refused insertion has written nothing.
+    assert_eq!(
+        cluster.request(false, "PUT", "jobs/job", &json!({"sql": script})),
+        ""
+    );
+    cluster.becomes(
+        "SELECT * FROM revenue ORDER BY shop",
+        "north|700\nsouth|301\n",
+    );
 }
 
 #[cfg(feature = "iceberg")]

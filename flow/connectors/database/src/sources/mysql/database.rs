@@ -36,20 +36,7 @@ pub struct MySqlCapture {
 
 impl MySqlCapture {
     /// Sends what follows `positions`, until the request's extent ends or the consumer closes.
-    pub async fn read(
-        &self,
-        request: &Request,
-        context: &Context,
-        positions: &Positions,
-        consumer: &dyn Consumer,
-    ) -> Result<()> {
-        let ignored = IgnoredTables::default();
-        self.read_with(request, context, positions, consumer, None, &ignored)
-            .await
-    }
-
-    /// Reads for a consumer that may have a mirror.
-    pub(crate) async fn read_with(
+    pub(crate) async fn read(
         &self,
         request: &Request,
         context: &Context,

@@ -86,7 +86,7 @@ impl MySql {
 
     async fn run(
         &self,
-        host: Option<&dyn Host>,
+        host: &dyn Host,
         context: &Context,
         positions: &Positions,
         output: &Output,
@@ -154,7 +154,7 @@ impl MySql {
             .has_mirror()
             .then_some(&topic as &dyn Mirror);
         capture
-            .read_with(
+            .read(
                 &request,
                 context,
                 positions,
@@ -213,18 +213,14 @@ impl Source for MySql {
         self.topic_per_table
     }
 
-    async fn read(&self, context: &Context, positions: Positions, output: &Output) -> Result<()> {
-        self.run(None, context, &positions, output).await
-    }
-
-    async fn read_in(
+    async fn read(
         &self,
         host: &dyn Host,
         context: &Context,
         positions: Positions,
         output: &Output,
     ) -> Result<()> {
-        self.run(Some(host), context, &positions, output).await
+        self.run(host, context, &positions, output).await
     }
 
     fn has_long_transactions(&self) -> bool {

@@ -106,7 +106,7 @@ impl Postgres {
 
     async fn run(
         &self,
-        host: Option<&dyn Host>,
+        host: &dyn Host,
         context: &Context,
         positions: &Positions,
         output: &Output,
@@ -218,18 +218,14 @@ impl Source for Postgres {
         self.topic_per_table
     }
 
-    async fn read(&self, context: &Context, positions: Positions, output: &Output) -> Result<()> {
-        self.run(None, context, &positions, output).await
-    }
-
-    async fn read_in(
+    async fn read(
         &self,
         host: &dyn Host,
         context: &Context,
         positions: Positions,
         output: &Output,
     ) -> Result<()> {
-        self.run(Some(host), context, &positions, output).await
+        self.run(host, context, &positions, output).await
     }
 
     fn has_long_transactions(&self) -> bool {

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use flow_cdc::envelope::{SHARED_KEY, TOMBSTONE_SOURCE, TYPES};
 use flow_connector_api::source::{Chunk, Output, Positions};
 use flow_connector_api::source_host::{
-    Attachment, CapturedTable, Host, Needed, SOURCE_TYPES_HEADER, TopicLimits,
+    CapturedTable, Host, Needed, SOURCE_TYPES_HEADER, TopicLimits,
 };
 use flow_connector_api::{Context, Record, Result};
 use flow_state::{clock, to_json};
@@ -92,16 +92,16 @@ fn own_event(record: &Record) -> Event<'_> {
 impl<'a> Publisher<'a> {
     /// Opens the output, and discards a stored mirror that is outdated or no longer wanted.
     pub(crate) async fn open(
-        host: Option<&'a dyn Host>,
+        host: &'a dyn Host,
         context: &'a Context,
         output: &'a Output,
         settings: Settings,
         positions: &Positions,
     ) -> Result<Self> {
         let mut publisher = Self {
-            host,
+            host: Some(host),
             settings,
-            sent: host.map(|it| Ledger::new(Rows::new(it.checkpoints())).into()),
+            sent: Some(Ledger::new(Rows::new(host.checkpoints())).into()),
             ..Self::plain(context, output)
         };
         if !publisher.has_mirror() {
@@ -464,16 +464,16 @@ impl<'a> Publisher<'a> {
         let Unsent {
             records, topics, ..
         } = self.unsent.take();
-        let mut attachment = Attachment {
-            topics,
-            ..Attachment::default()
-        };
         if self.has_mirror() {
             mirror::stamp(&mut chunk.positions);
-            attachment.writes = self.sent().rows.take_writes();
+            chunk.writes = self.sent().rows.take_writes();
         }
         self.output
-            .send_attached(Chunk { records, ..chunk }, attachment)
+            .send(Chunk {
+                records,
+                topics,
+                ..chunk
+            })
             .await;
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use flow_connector_api::source::{Chunk, Output, Positions, Source, position};
+use flow_connector_api::source_host::Host;
 use flow_connector_api::values::{Span, Text, host_of, parse_url, percent_decode};
 use flow_connector_api::{Context, Endpoint, Error, RECORD_BYTES_MAX, Result, external_name};
 use rumqttc::{
@@ -143,7 +144,13 @@ impl Mqtt {
 
 #[async_trait(?Send)]
 impl Source for Mqtt {
-    async fn read(&self, context: &Context, positions: Positions, output: &Output) -> Result<()> {
+    async fn read(
+        &self,
+        _: &dyn Host,
+        context: &Context,
+        positions: Positions,
+        output: &Output,
+    ) -> Result<()> {
         let url = parse_broker(&context.resolve(&self.url)?)?;
         let (filter, host) = (context.resolve(&self.topic)?, host_of(&url));
         check_filter(&filter)?;

@@ -6,6 +6,7 @@ mod stream;
 use async_nats::{Client, ConnectErrorKind, ConnectOptions, Event, ServerError};
 use async_trait::async_trait;
 use flow_connector_api::source::{Chunk, Output, Positions, Source};
+use flow_connector_api::source_host::Host;
 use flow_connector_api::values::{Text, host_of, parse_url, percent_decode};
 use flow_connector_api::{Context, Endpoint, Error, Result};
 use futures::StreamExt;
@@ -63,7 +64,13 @@ impl Endpoint for Nats {
 
 #[async_trait(?Send)]
 impl Source for Nats {
-    async fn read(&self, context: &Context, positions: Positions, output: &Output) -> Result<()> {
+    async fn read(
+        &self,
+        _: &dyn Host,
+        context: &Context,
+        positions: Positions,
+        output: &Output,
+    ) -> Result<()> {
         let url = parse_server(&context.resolve(&self.host)?)?;
         let server = format!("NATS server {}", host_of(&url));
         let (sender, mut events) = mpsc::channel(16);

@@ -59,19 +59,8 @@ impl PostgresCapture {
     }
 
     /// Sends what follows `positions`, until the request's extent ends or the consumer closes.
-    pub async fn read(
-        self,
-        request: &Request,
-        context: &Context,
-        positions: &Positions,
-        consumer: &dyn Consumer,
-    ) -> Result<()> {
-        self.read_with(request, context, positions, consumer, None, None)
-            .await
-    }
-
-    /// Reads for a consumer that may have a mirror. `failover` says whether standbys copy the slot.
-    pub(crate) async fn read_with(
+    /// `failover` says whether standbys copy the slot.
+    pub(crate) async fn read(
         self,
         request: &Request,
         context: &Context,
