@@ -113,11 +113,13 @@ fn directory_with_a_write_cache_opens_intact() {
     if let Ok(release) = std::env::var("THALWEG_KEEP_DATA") {
         record_cached(&release);
     }
-    let dir = TempDir::new().unwrap();
-    unpack("0.5.0-format-5", dir.path());
-    let broker = Broker::start_with(dir.path(), KEEP_ALL);
-    let records = broker.connect().read_all("kept", 0).unwrap();
-    let (last, earlier) = records.split_last().unwrap();
-    assert_eq!(last.1, b"cached");
-    assert!(!earlier.is_empty() && earlier.iter().all(|(_, value)| value == b"synced"));
+    for name in ["0.5.0-format-5", "0.6.0-format-5"] {
+        let dir = TempDir::new().unwrap();
+        unpack(name, dir.path());
+        let broker = Broker::start_with(dir.path(), KEEP_ALL);
+        let records = broker.connect().read_all("kept", 0).unwrap();
+        let (last, earlier) = records.split_last().unwrap();
+        assert_eq!(last.1, b"cached");
+        assert!(!earlier.is_empty() && earlier.iter().all(|(_, value)| value == b"synced"));
+    }
 }

@@ -81,6 +81,9 @@ fn directories_of_earlier_builds_open_intact() {
         "0.4.0-killed",
         "0.5.0-clean",
         "0.5.0-format-5",
+        "0.6.0-clean",
+        "0.6.0-killed",
+        "0.6.0-format-5",
     ] {
         let dir = TempDir::new().unwrap();
         unpack(name, dir.path());
