@@ -1,7 +1,12 @@
-//! What differs between operating systems (ADR 0092). This crate has no stable interface.
+//! What differs between operating systems (ADR 0092).
 //!
 //! The default methods of [`Platform`] are the portable implementation, which macOS uses. Linux
 //! overrides them, unless `THALWEG_PLATFORM=portable` is set.
+
+#![expect(
+    clippy::missing_errors_doc,
+    reason = "each error is that of a system call"
+)]
 
 mod interface;
 #[cfg(target_os = "linux")]
