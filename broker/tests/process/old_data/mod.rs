@@ -14,6 +14,7 @@ mod formats;
 mod growth;
 mod objects;
 mod opening;
+mod records;
 mod repair;
 pub(crate) mod snapshots;
 
