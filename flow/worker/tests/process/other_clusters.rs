@@ -344,7 +344,7 @@ fn a_topic_is_created_at_the_controller_within_its_quota_and_policy() {
         ],
     };
     let client = client(ports[0], Security::default());
-    let creation = flow_connect::kafka::ensure_topic(&client, &topic, &optional);
+    let creation = flow_kafka::client::ensure_topic(&client, &topic, &optional);
     Runtime::new().unwrap().block_on(creation).unwrap();
     assert_eq!(
         attempts.lock().unwrap()[1..],

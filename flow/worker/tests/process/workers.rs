@@ -36,7 +36,8 @@ fn a_job_is_deployed_paused_resumed_reset_and_deleted() {
             })
     });
     wait_until("the worker is ready", || {
-        agent.get(format!("http://{metrics}/readyz")).call().is_ok()
+        crate::http::request("GET", &format!("http://{metrics}/readyz"), &[], "")
+            .is_some_and(|it| it.0 == 200)
     });
     wait_until("describe shows the operators", || {
         flow("describe job").succeeds().contains("BACK-PRESSURE")

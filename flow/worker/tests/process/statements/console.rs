@@ -246,8 +246,8 @@ fn a_change_is_planned_before_it_is_deployed_and_drops_no_state_unasked() {
 fn ask(broker: &Broker, request: &Value) -> String {
     let mut tunnel = None;
     wait_until("a worker responds", || {
-        let connecting =
-            Tunnel::connect(Arc::clone(&broker.client), &thalweg_client::Pool::default());
+        let pool = thalweg_client::Pool::default();
+        let connecting = Tunnel::connect(Arc::clone(&broker.client), &pool);
         tunnel = broker.runtime.block_on(connecting).ok();
         tunnel.is_some()
     });
