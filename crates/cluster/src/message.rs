@@ -49,7 +49,10 @@ pub struct Seeking {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Question {
     /// The command; `None` if only a later release knows it.
-    #[prost(oneof = "Ask", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(
+        oneof = "ControllerCommand",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"
+    )]
     pub ask: Option<ControllerCommand>,
 }
 
@@ -400,7 +403,7 @@ pub struct Answer {
     #[prost(int64, tag = "1")]
     pub applied: i64,
     /// The reply; `None` if the request was not understood.
-    #[prost(oneof = "Told", tags = "2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "ControllerReply", tags = "2, 3, 4, 5, 6, 7, 8")]
     pub told: Option<ControllerReply>,
 }
 

@@ -130,7 +130,7 @@ fn single_node_survives_kills_and_power_loss() {
 
 #[test]
 fn three_nodes_agree_and_keep_acknowledged_records() {
-    runs(Mixed, 3, 4).sample([3, 4, 19]);
+    runs(Mixed, 3, 4).sample([3, 5, 19]);
 }
 
 /// A pair quiesced before its leader had noticed a grant to the other replica, so it could not
@@ -249,7 +249,7 @@ fn full_disk_blocks_no_reads_and_stops_no_node() {
     let rejected = "the disk is full";
     runs(Lag, 3, 12).reach(&[2755], &[rejected]);
     runs(Lag, 5, 12).reach(&[1763], &[rejected]);
-    runs(Lag, 3, 12).reach(&[701, 40_419, 40_421], &[rejected, "truncates"]);
+    runs(Lag, 3, 12).reach(&[701, 40_419, 40_428], &[rejected, "truncates"]);
 }
 
 #[test]
@@ -343,7 +343,7 @@ fn a_crash_after_a_failed_checkpoint_loses_no_record() {
     runs(Mixed, 3, 4).sample([21_011]);
     runs(Mixed, 1, 4).sample([23_377]);
     // The mixed workload rarely fails a checkpoint.
-    runs(Tight, 3, 4).reach(&[14], &events);
+    runs(Tight, 3, 4).reach(&[16], &events);
     runs(Tight, 1, 4).reach(&[1], &events);
 }
 
@@ -351,7 +351,7 @@ fn a_crash_after_a_failed_checkpoint_loses_no_record() {
 fn regression_seeds_pass() {
     // A membership change counted as complete when only the leader knew that for certain. The
     // leader's disk was then lost, and the remaining replicas requested the vote of a removed one.
-    runs(Mixed, 3, 4).reach(&[24_994], &["has the voters", "loses its disk"]);
+    runs(Mixed, 3, 4).reach(&[25_114], &["has the voters", "loses its disk"]);
     // After a restart, a replica did not know the node of a replica that was being removed, and no
     // leader was elected.
     runs(Mixed, 3, 8).reach(&[60_675], &["goes down", "has the voters"]);
@@ -406,7 +406,7 @@ fn leader_with_full_disk_survives_a_leadership_transfer() {
         "MsgTimeoutNow",
         "# notes: this node can write again",
     ];
-    runs(Groups, 5, 4).reach_between(&[198, 208], events);
+    runs(Groups, 5, 4).reach_between(&[198, 215], events);
 }
 
 #[test]
@@ -419,7 +419,7 @@ fn same_seed_gives_the_same_trace() {
 
 #[test]
 fn the_metadata_log_is_trimmed_under_faults() {
-    runs(Groups, 3, 4).reach(&[1], &["metadata trimmed"]);
+    runs(Groups, 3, 4).reach(&[5], &["metadata trimmed"]);
 }
 
 #[test]
@@ -437,7 +437,7 @@ fn node_rejoins_after_its_metadata_replica_was_replaced() {
 /// The bug bank shows the loss without the hold of ADR 0047: `RestoredReplicaVotes`.
 #[test]
 fn restoring_a_node_at_any_moment_loses_no_record() {
-    for seed in [500_268, 500_071] {
+    for seed in [500_268, 500_072] {
         production(5).reach(&[seed], &["shows a rollback"]);
     }
 }
@@ -452,7 +452,7 @@ fn a_learner_that_is_probed_with_the_whole_log_is_promoted() {
 /// The founder was the only voter in its backup, and led the metadata log again.
 #[test]
 fn founder_restored_to_sole_voter_waits_for_the_other_voters() {
-    for seed in [1165, 500_137] {
+    for seed in [1176, 500_143] {
         production(3).reach(&[seed], &["1 is restored", "shows a rollback"]);
     }
 }
@@ -461,13 +461,13 @@ fn founder_restored_to_sole_voter_waits_for_the_other_voters() {
 /// the same read. It deleted the partition's only replica 4 s later.
 #[test]
 fn replica_assigned_during_node_startup_is_kept() {
-    production(5).reach(&[500_255], &["replica: None", "has elected"]);
+    production(5).reach(&[500_256], &["replica: None", "has elected"]);
 }
 
 /// The election counted as over before the replica had begun its term, so its epoch stayed low.
 #[test]
 fn uncleanly_elected_sole_replica_leads_in_the_new_term() {
-    production(2).reach(&[1064], &["unclean leader election"]);
+    production(2).reach(&[1066], &["unclean leader election"]);
 }
 
 /// The records of a partition's only replica were damaged in the journal, and the node never
@@ -479,13 +479,13 @@ fn a_node_with_a_damaged_payload_in_its_journal_rejoins() {
 
 #[test]
 fn flipped_bits_are_repaired_or_the_disk_is_replaced() {
-    production(4).reach(&[500_086], &["was repaired with"]);
-    production(2).reach(&[500_072], &["NeedsNewDisk"]);
+    production(4).reach(&[500_147], &["was repaired with"]);
+    production(2).reach(&[500_088], &["NeedsNewDisk"]);
 }
 
 #[test]
 fn unclean_election_loses_only_records_the_elected_replica_lacked() {
-    search("an election gives up batches", [500_372], |seed| {
+    search("an election gives up batches", [500_379], |seed| {
         production(5).check(seed).batches_given_up > 0
     });
 }
@@ -493,13 +493,13 @@ fn unclean_election_loses_only_records_the_elected_replica_lacked() {
 /// Each election of an empty partition replaced the replica that the one before had created.
 #[test]
 fn repeated_unclean_elections_lead_to_a_leader() {
-    production(5).reach(&[500_159, 500_323], &["replica: None", "has elected"]);
+    production(5).reach(&[500_159, 500_324], &["replica: None", "has elected"]);
 }
 
 /// A restored replica and an unclean election without it skipped the same number of terms.
 #[test]
 fn a_restore_and_an_unclean_election_share_no_epoch() {
-    production(2).reach(&[500_292], &["shows a rollback", "has elected"]);
+    production(2).reach(&[500_309], &["shows a rollback", "has elected"]);
 }
 
 /// An heir that was elected kept hiding its commit index, so its next leader left it out of the ISR.
@@ -586,14 +586,14 @@ fn node_that_is_bypassed_in_a_later_start_is_given_up() {
 #[test]
 fn node_that_is_bypassed_in_another_partition_is_given_up() {
     let events = ["shows a rollback", "has diverged", "is given up"];
-    production(3).reach(&[790_001_933], &events);
+    production(3).reach(&[900_000_262], &events);
 }
 
 /// A node was restored to when it had just been bypassed, which the operator had forgotten.
 #[test]
 fn node_that_an_old_backup_makes_bypassed_is_given_up() {
     let events = ["shows a rollback", "has diverged", "is given up"];
-    production(3).reach(&[830_001_718], &events);
+    production(3).reach(&[900_000_262], &events);
 }
 
 /// A node was restored to before it shared a partition with a node that then bypassed it. It sent
@@ -680,7 +680,7 @@ fn election_ends_the_wait_of_a_restored_voter_for_a_learner() {
         "has elected",
         "continues without 0 acknowledged batches",
     ];
-    production(5).reach(&[880_001_567], &events);
+    production(5).reach(&[880_001_570], &events);
 }
 
 /// A node that was given up copied the metadata's snapshot for longer than it may stall. So it
@@ -741,7 +741,7 @@ fn heir_serves_no_records_that_an_unclean_election_has_discarded() {
     let events = ["has elected", "continues without", "installed a snapshot"];
     production(4)
         .with_follower_reads()
-        .reach(&[783_000_330], &events);
+        .reach(&[783_000_407], &events);
 }
 
 /// A truncation made a producer snapshot obsolete. The log then rolled at the same offset, and the

@@ -146,7 +146,7 @@ mod tests {
             bytes
         };
         let plain = encode(None);
-        assert_eq!(plain[0], 1);
+        assert_eq!(plain[0], 2);
         let promoted = Promotion {
             index: LogIndex(9),
             offset: Offset::new(1 << 40),

@@ -31,8 +31,9 @@ impl Stalled {
     /// Whether a ticket is completed after a flush at `ms`.
     fn completes(&mut self, ticket: Ticket, ms: u64) -> bool {
         let tick = NOW.tick.after_ms(ms);
+        let now = Now { tick, ..NOW };
         loop {
-            self.node.shard.flush(Now { tick, ..NOW });
+            self.node.shard.flush(now);
             let effects = self.node.shard.take_effects(Vec::new());
             if effects.is_empty() {
                 return self.node.results.contains_key(&ticket);
@@ -40,6 +41,8 @@ impl Stalled {
             for effect in effects {
                 if matches!(effect, Effect::WriteBlock(_) | Effect::WriteBulk(_)) {
                     self.syncs.push(effect);
+                } else if let Effect::WriteStretches(job) = effect {
+                    self.node.shard.ranges_written(job.perform(), now);
                 } else {
                     self.node.perform(effect);
                 }
