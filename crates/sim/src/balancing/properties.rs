@@ -179,6 +179,10 @@ impl Model {
         while !self.image.reassigning().is_empty() {
             self.run_for(5);
         }
+        // The user's placement is pinned, even if it shares a rack, until a rebalance is requested.
+        self.request(&BalanceRequest::Begin(vec![Intent::Rebalance {
+            replicas_min: 1,
+        }]))?;
         self.run_until_settled()
     }
 
