@@ -48,6 +48,7 @@ impl Evidence {
 
 /// Why the records of a topic cannot repair a consumer's rows. The messages explain each.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the message of each variant explains it")]
 pub enum Obstacle {
     NoPrimaryKey,
     LostKey,
