@@ -281,11 +281,8 @@ fn a_worker_takes_no_jobs_until_those_of_0_5_0_have_stopped() {
     let worker = waiting();
     totals.feed(&broker, 200);
     assert!(!worker.stderr().contains("is ready"));
-    assert!(
-        !broker
-            .admin("topic list --all")
-            .contains("_flow-job-changelog")
-    );
+    let changelog = broker.client.find_topic("_flow-job-changelog");
+    assert!(broker.runtime.block_on(changelog).unwrap().is_none());
 
     report("stopped");
     totals.verify(&broker);
