@@ -127,7 +127,7 @@ const COVERED: &str =
     crates/coordinator/ crates/fuzz/ crates/kerberos/ crates/link/ crates/metadata/ crates/planner/
     crates/replica/ crates/shared-features/ crates/sim/ crates/tiering/ crates/wire-json/
     flow/bench/ flow/worker/src/query/
-    ./dev/ ./dialect/ ./guide.rs ./statements/ ./teams/ ./upgrade.rs";
+    ./dev/ ./dialect/ ./guide.rs ./statements/ ./teams/ ./upgrade.rs ./upgraded_pool.rs";
 
 /// Only the long tier runs these, because each starts many or slow programs.
 const EXHAUSTIVE: &str = "

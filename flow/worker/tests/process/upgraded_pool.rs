@@ -223,7 +223,15 @@ impl Pool {
     /// The manifests have the digests and the key prefixes of all states.
     fn manifests(&self) -> Vec<Value> {
         let jobs = VIEWS.iter().map(|it| it.0).chain(["copier", "adder"]);
-        jobs.map(|job| manifest_of(&self.broker, job)).collect()
+        let mut manifests = Vec::from_iter(jobs.map(|job| manifest_of(&self.broker, job)));
+        // The broker has another port in each run.
+        let sinks = manifests
+            .iter_mut()
+            .filter_map(|it| it.pointer_mut("/lineage/sinks")?.as_object_mut());
+        for (_, sink) in sinks.flatten() {
+            sink["address"] = Value::Null;
+        }
+        manifests
     }
 
     fn record(mut self) {
