@@ -706,9 +706,7 @@ fn replica_is_removed_only_after_the_remaining_replicas_have_responded() {
 #[test]
 fn rack_is_lost_only_when_both_of_two_replicas_vote() {
     let events = ["healed", "is too slow", "replicas take over", "the rack of"];
-    production(4)
-        .with_follower_reads()
-        .reach(&[831_000_610], &events);
+    production(3).reach(&[900_000_591], &events);
 }
 
 /// A bit flipped in a journal, and the replica's unsynced segments were salvaged later. The reader
@@ -770,7 +768,7 @@ fn only_replica_deletes_records_without_space_for_a_producer_snapshot() {
     let events = ["deleting old records of", "is_replicated: false"];
     production(2)
         .with_follower_reads()
-        .reach(&[785_000_616], &events);
+        .reach(&[910_019_199], &events);
 }
 
 /// The salvage joins a kept folder to the borrowed log of a node that has deleted records since.
@@ -779,7 +777,7 @@ fn only_replica_deletes_records_without_space_for_a_producer_snapshot() {
 fn salvage_lacks_only_deleted_records_between_an_old_folder_and_a_borrowed_log() {
     let events = ["delete records", "has elected", "that are lost"];
     production(2).reach(&[885_001_992], &events);
-    production(3).reach(&[885_002_365], &events);
+    production(3).reach(&[900_000_519], &events);
 }
 
 #[test]
