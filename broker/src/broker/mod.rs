@@ -30,7 +30,6 @@ use crate::fluvio;
 use crate::http;
 use crate::lifecycle::Phase;
 use crate::limits::COLD_READERS_MAX;
-use crate::old_data::predates_class_check;
 use crate::scheduler::turns::take_turns;
 use crate::storage::data_dir::{DataDir, refuse_foreign};
 use crate::storage::privileges::drop_privileges;
@@ -89,8 +88,7 @@ fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
         refuse_foreign(folder)?;
     }
     refuse_foreign(config.data())?;
-    let is_upgraded = predates_class_check(config.data());
-    config.unsupported_classes().check(is_upgraded)?;
+    config.unsupported_classes().check()?;
 
     if let Err(error) = drop_privileges(config.data()) {
         tracing::warn!("cannot drop privileges, continuing as root: {error}");

@@ -66,19 +66,16 @@ impl UnsupportedClasses {
         }
     }
 
-    /// Logs each class. A node that ran before this check existed must survive its upgrade.
+    /// Logs each class whose risk is accepted.
     ///
     /// # Errors
-    /// The node is newer, and the risk is not accepted.
-    pub(crate) fn check(&self, is_upgraded: bool) -> Result<(), ConfigError> {
+    /// There is such a class, and the risk is not accepted.
+    pub(crate) fn check(&self) -> Result<(), ConfigError> {
+        if !self.is_accepted && !self.problems.is_empty() {
+            return Err(ConfigError::Invalid(self.problems.clone()));
+        }
         for problem in &self.problems {
-            if self.is_accepted {
-                tracing::warn!("{problem}");
-            } else if is_upgraded {
-                tracing::error!("{problem}");
-            } else {
-                return Err(ConfigError::Invalid(self.problems.clone()));
-            }
+            tracing::warn!("{problem}");
         }
         Ok(())
     }

@@ -9,14 +9,11 @@ use std::path::{Path, PathBuf};
 use thalweg_model::{BrokerId, Uuid};
 
 use super::{extra_dirs, foreign, small_file, staging};
-use crate::old_data::predates_class_check;
 
 /// Kafka's name for the file with the directory's identity.
 pub(crate) const META: &str = "meta.properties";
 /// Kafka's name for the file that a running broker holds locked.
 pub(super) const LOCK: &str = ".lock";
-/// The key in [`META`] of a directory whose node has always refused unsupported security classes.
-pub(crate) const CLASSES_CHECKED: &str = "security.classes.checked";
 /// The key in [`META`] of a directory whose node id may change until it belongs to a cluster.
 const PROVISIONAL: &str = "node.id.provisional";
 
@@ -202,7 +199,7 @@ impl DataDir {
     /// Stores the node id for the next start of a directory that belongs to no cluster.
     /// [`Self::set_cluster`] makes it final.
     pub(crate) fn set_provisional_id(&self, node: BrokerId) -> Result<(), DataDirError> {
-        let identity = identity_text(&self.path, node, self.cluster_id.as_deref(), None, self.id);
+        let identity = identity_text(node, self.cluster_id.as_deref(), None, self.id);
         write_meta(&self.path, &format!("{identity}{PROVISIONAL}=true\n"))
             .map_err(|cause| failure(&self.path, cause))
     }
@@ -291,7 +288,7 @@ pub(crate) fn has_identity(path: &Path) -> bool {
 }
 
 /// Whether a node has written here.
-pub(crate) fn holds_data(path: &Path) -> bool {
+pub(super) fn holds_data(path: &Path) -> bool {
     ["journal", "manifest"]
         .iter()
         .any(|name| path.join(name).exists())
@@ -343,11 +340,10 @@ pub(super) fn write_identity(
     founding: Option<Uuid>,
     id: Uuid,
 ) -> io::Result<()> {
-    write_meta(dir, &identity_text(dir, node, cluster_id, founding, id))
+    write_meta(dir, &identity_text(node, cluster_id, founding, id))
 }
 
 fn identity_text(
-    dir: &Path,
     node: BrokerId,
     cluster_id: Option<&str>,
     founding: Option<Uuid>,
@@ -359,9 +355,6 @@ fn identity_text(
     }
     if let Some(founding) = founding {
         text.push_str(&format!("founding.id={founding}\n"));
-    }
-    if !predates_class_check(dir) {
-        text.push_str(&format!("{CLASSES_CHECKED}=true\n"));
     }
     text
 }

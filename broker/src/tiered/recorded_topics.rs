@@ -7,7 +7,7 @@ use thalweg_metadata::record::Text;
 use thalweg_model::Uuid;
 
 use super::Tiered;
-use crate::old_data::removal_notes;
+use crate::old_data;
 
 /// A topic that may have uploaded objects before it was recorded, under an earlier release.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ impl Tiered {
             (self.partitions).with_shard(|shard| shard.partitions().map(|(id, _)| id).collect());
         let mut topics = Vec::from_iter(self.topics_of(groups, false));
         topics.dedup_by_key(|topic| topic.id);
-        topics.extend(removal_notes::read(self.config.data()));
+        topics.extend(old_data::read(self.config.data()));
         self.unrecorded.borrow_mut().extend(topics);
     }
 
@@ -82,7 +82,7 @@ impl Tiered {
         let (image, mut unrecorded) = (self.cluster.image(), self.unrecorded.borrow_mut());
         unrecorded.retain(|topic| topic.is_due(&image));
         if unrecorded.is_empty() {
-            removal_notes::delete(self.config.data());
+            old_data::delete(self.config.data());
         }
     }
 }

@@ -1,8 +1,7 @@
 //! Settings that name custom Java security classes, which Thalweg cannot run.
 
-use std::process::Command;
-
 use crate::harness::{Broker, eventually};
+use crate::old_data::{KEEP_ALL, unpack};
 use crate::trio::free_port;
 
 const ACCEPT: &str = "thalweg.ignore.security.classes=true";
@@ -40,23 +39,12 @@ fn a_new_node_refuses_a_custom_class_unless_the_risk_is_accepted() {
 }
 
 #[test]
-fn a_released_directory_starts_with_a_custom_class_and_logs_an_error() {
+fn an_old_directory_needs_the_same_acceptance() {
     let data = tempfile::tempdir().unwrap();
-    let archive = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/process/old_data/data/0.1.0-clean.tar.gz"
-    );
-    let mut tar = Command::new("tar");
-    assert!(
-        tar.args(["-xzf", archive, "-C"])
-            .arg(data.path())
-            .status()
-            .unwrap()
-            .success()
-    );
-    for _start in 0..2 {
-        let broker = Broker::start_with(data.path(), &[POLICY]);
-        let is_error = |line: &str| line.contains("ERROR") && line.contains(ACCEPT);
-        assert!(eventually(|| broker.log().lines().any(is_error)));
-    }
+    unpack("0.1.0-clean", data.path());
+    let refusal = Broker::start_on(data.path(), free_port(), &[POLICY]).err();
+    assert!(refusal.unwrap().contains(ACCEPT));
+
+    let broker = Broker::start_with(data.path(), &[KEEP_ALL, &[POLICY, ACCEPT]].concat());
+    assert!(!broker.connect().read_all("counted", 0).unwrap().is_empty());
 }
