@@ -62,7 +62,7 @@ fn main() -> ExitCode {
         repair: |options| repair::repair(options).map_err(|error| format!("{error:#}")),
         recover: |options| recover::recover(options).map_err(|error| format!("{error:#}")),
         export: |options, sink| export::export(options, sink).map_err(|error| format!("{error:#}")),
-        support: Some(config::SUPPORT),
+        support: config::SUPPORT,
     };
-    thalweg_cli::run_with(std::env::args_os(), handlers)
+    thalweg_cli::run(std::env::args_os(), handlers)
 }

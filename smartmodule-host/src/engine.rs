@@ -52,30 +52,19 @@ impl Engine {
     /// The cache directory cannot be used.
     pub fn new(cache: Option<&Path>) -> Result<Self, EngineError> {
         if usize::BITS == 32 {
-            return Self::compiling_for(cache, Allocation::OnDemand);
+            return Self::compiling(cache, Allocation::OnDemand);
         }
         let mut config = config(cache, Allocation::Pooled)?;
         config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool()));
         Self::build(&config, Allocation::Pooled)
-            .or_else(|_no_address_space| Self::compiling_for(cache, Allocation::OnDemand))
-    }
-
-    /// An engine that only compiles for other engines, and so reserves no address space.
-    ///
-    /// # Errors
-    /// The cache directory cannot be used.
-    pub fn compiling(cache: Option<&Path>) -> Result<Self, EngineError> {
-        Self::compiling_for(cache, Allocation::Pooled)
+            .or_else(|_no_address_space| Self::compiling(cache, Allocation::OnDemand))
     }
 
     /// An engine without a pool, whose compiled code suits engines with this allocation.
     ///
     /// # Errors
     /// The cache directory cannot be used.
-    pub fn compiling_for(
-        cache: Option<&Path>,
-        allocation: Allocation,
-    ) -> Result<Self, EngineError> {
+    pub fn compiling(cache: Option<&Path>, allocation: Allocation) -> Result<Self, EngineError> {
         Self::build(&config(cache, allocation)?, allocation)
     }
 

@@ -58,12 +58,6 @@ impl Kind {
             Self::Aggregate => "aggregate",
         }
     }
-
-    /// The kind of this name.
-    #[must_use]
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.name() == name)
-    }
 }
 
 /// The properties of a module, derived from its exports.

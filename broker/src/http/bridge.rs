@@ -164,29 +164,13 @@ impl Node for Bridge {
         &self,
         credentials: Credentials,
         from: SocketAddr,
+        has_certificate: bool,
     ) -> BoxFuture<'static, Option<Arc<str>>> {
-        self.attempt(AuthAttempt {
+        let attempt = AuthAttempt {
             credentials,
             from,
-            has_certificate: false,
-        })
-    }
-
-    fn authenticate_with_certificate(
-        &self,
-        credentials: Credentials,
-        from: SocketAddr,
-    ) -> BoxFuture<'static, Option<Arc<str>>> {
-        self.attempt(AuthAttempt {
-            credentials,
-            from,
-            has_certificate: true,
-        })
-    }
-}
-
-impl Bridge {
-    fn attempt(&self, attempt: AuthAttempt) -> BoxFuture<'static, Option<Arc<str>>> {
+            has_certificate,
+        };
         let (sender, principal) = oneshot::channel();
         drop(self.jobs.send(Job::Authenticate(attempt, sender)));
         Box::pin(async { principal.await.ok().flatten() })

@@ -75,7 +75,7 @@ fn perform(cache: Option<OsString>, allocation: Allocation) -> Result<(), String
         .read_to_end(&mut module)
         .map_err(|error| error.to_string())?;
 
-    let engine = Engine::compiling_for(Some(Path::new(&cache)), allocation)
+    let engine = Engine::compiling(Some(Path::new(&cache)), allocation)
         .map_err(|error| error.to_string())?;
     match Module::compile(&engine, &module) {
         Ok(_in_the_cache) => Ok(()),

@@ -25,6 +25,6 @@ pub(crate) fn share(broker: &Broker, files: &[&str]) {
 /// Compiles a module into the cache, or waits for the test that is compiling it.
 pub(crate) fn precompile(file: &str, allocation: Allocation) {
     let modules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../smartmodule-host/tests/modules");
-    let engine = Engine::compiling_for(Some(&cache::directory()), allocation).unwrap();
+    let engine = Engine::compiling(Some(&cache::directory()), allocation).unwrap();
     cache::compile(&engine, &modules.join(file));
 }

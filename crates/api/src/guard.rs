@@ -76,11 +76,7 @@ impl Guard {
         }
 
         let (given, from) = (credentials.clone(), connection.address);
-        let principal = if has_certificate {
-            self.node.authenticate_with_certificate(given, from).await
-        } else {
-            self.node.authenticate(given, from).await
-        };
+        let principal = self.node.authenticate(given, from, has_certificate).await;
         let principal = principal
             .ok_or_else(|| ApiError::new(401, "authentication failed: invalid credentials"))?;
         self.verified.insert(key, Arc::clone(&principal));

@@ -17,17 +17,13 @@ pub trait Node: Send + Sync {
     /// The current metadata; none while the node does not serve.
     fn image(&self) -> Option<MetadataImage>;
     /// The metadata of a node whose start waits for other nodes. It may be out of date.
-    fn image_while_waiting(&self) -> Option<MetadataImage> {
-        None
-    }
+    fn image_while_waiting(&self) -> Option<MetadataImage>;
     /// Whether this node is in contact with another, which may be a dedicated controller.
     fn is_live(&self, node: i32) -> BoxFuture<'static, bool>;
     /// A topic's `min.insync.replicas`.
     fn min_in_sync(&self, image: &MetadataImage, topic: &str) -> usize;
     /// The memory that the process may use now. The budgets of the API are shares of it.
-    fn memory_bytes(&self) -> usize {
-        512 << 20
-    }
+    fn memory_bytes(&self) -> usize;
     /// A Kafka connection to a broker, or to this one, that is authenticated as the caller.
     fn connect(&self, caller: &Identity, broker: Option<i32>) -> DuplexStream;
     /// Whether the ACLs allow the caller an operation.
@@ -38,30 +34,19 @@ pub trait Node: Send + Sync {
         resource: (ResourceType, &str),
     ) -> bool;
     /// Whether a permission on the cluster allows the caller to create this topic.
-    fn cluster_allows_creating(&self, _caller: &Identity, _topic: &str) -> bool {
-        false
-    }
+    fn cluster_allows_creating(&self, caller: &Identity, topic: &str) -> bool;
     /// How to allow requests without credentials, unless the node is meant to require them.
-    fn anonymous_access_advice(&self) -> Option<&'static str> {
-        None
-    }
+    fn anonymous_access_advice(&self) -> Option<&'static str>;
     /// Records an event in the audit topic, if there is one.
     fn audit(&self, caller: &Identity, event: Audited);
     /// Returns the principal of these credentials, or `None` after the usual delay if they are
-    /// wrong.
+    /// wrong. `has_certificate` says that the client has also presented a trusted certificate.
     fn authenticate(
         &self,
         credentials: Credentials,
         from: SocketAddr,
+        has_certificate: bool,
     ) -> BoxFuture<'static, Option<Arc<str>>>;
-    /// As [`Node::authenticate`], for a client that has also presented a trusted certificate.
-    fn authenticate_with_certificate(
-        &self,
-        credentials: Credentials,
-        from: SocketAddr,
-    ) -> BoxFuture<'static, Option<Arc<str>>> {
-        self.authenticate(credentials, from)
-    }
 }
 
 /// The sender of a request.

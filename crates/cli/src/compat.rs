@@ -92,14 +92,11 @@ pub(crate) fn execute(
     out: &mut Output,
     args: &CompatArgs,
     connect: &ConnectArgs,
-    support: Option<Support>,
+    support: Support,
 ) -> Result<(), Failure> {
     block_on(async {
         let (report, args) = match &args.command {
-            Command::Assess(args) => {
-                let support = support.ok_or_else(|| Failure::new("this program has no broker"))?;
-                (assess(&client(connect)?, support).await?, args)
-            }
+            Command::Assess(args) => (assess(&client(connect)?, support).await?, args),
             Command::Record {
                 file,
                 port,

@@ -86,94 +86,20 @@ where
     /// Runs `thalweg repair`.
     pub repair: Repair,
     /// Runs `thalweg recover`.
-    pub recover: Recover,
+    pub recover: Repair,
     /// Reads records for `thalweg export`.
     pub export: Export,
     /// The broker's checks for `thalweg compat assess` and for configs without effect.
-    pub support: Option<Support>,
+    pub support: Support,
 }
 
-/// As [`run_with`], for a program that cannot repair, recover or export data.
-pub fn run<A>(
-    args: A,
-    start: impl FnOnce(StartOptions) -> ExitCode,
-    inspect_data: impl FnOnce(&Inspect) -> Result<Listing, String>,
-    import: Import,
-    try_module: RunTrial,
-) -> ExitCode
-where
-    A: IntoIterator,
-    A::Item: Into<OsString> + Clone,
-{
-    const MISSING: &str = "this program has no storage engine";
-    run_with_repair(
-        args,
-        start,
-        inspect_data,
-        import,
-        try_module,
-        (
-            |_| Err(MISSING.to_owned()),
-            |_| Err(MISSING.to_owned()),
-            |_, _| Err(MISSING.to_owned()),
-        ),
-    )
-}
-
-/// The function behind `thalweg repair`.
+/// The function behind `thalweg repair` or `thalweg recover`.
 pub type Repair = fn(&RepairOptions) -> Result<Listing, String>;
-
-/// The function behind `thalweg recover`.
-pub type Recover = Repair;
-
-/// As [`run`], with the functions behind `thalweg repair`, `thalweg recover` and `thalweg export`.
-pub fn run_with_repair<A>(
-    args: A,
-    start: impl FnOnce(StartOptions) -> ExitCode,
-    inspect_data: impl FnOnce(&Inspect) -> Result<Listing, String>,
-    import: Import,
-    try_module: RunTrial,
-    (repair, recover, export): (Repair, Recover, Export),
-) -> ExitCode
-where
-    A: IntoIterator,
-    A::Item: Into<OsString> + Clone,
-{
-    let tools = (repair, recover, export, None);
-    run_with_support(args, start, inspect_data, import, try_module, tools)
-}
-
-/// As [`run_with_repair`], with the broker's checks for `thalweg compat assess` and for configs
-/// without effect.
-pub fn run_with_support<A>(
-    args: A,
-    start: impl FnOnce(StartOptions) -> ExitCode,
-    inspect_data: impl FnOnce(&Inspect) -> Result<Listing, String>,
-    import: Import,
-    try_module: RunTrial,
-    (repair, recover, export, support): (Repair, Recover, Export, Option<Support>),
-) -> ExitCode
-where
-    A: IntoIterator,
-    A::Item: Into<OsString> + Clone,
-{
-    let handlers = Handlers {
-        start,
-        inspect_data,
-        import,
-        try_module,
-        repair,
-        recover,
-        export,
-        support,
-    };
-    run_with(args, handlers)
-}
 
 /// Runs the command in `args`, which start with the program name.
 ///
 /// Exit codes: 0 success, 1 failure, 2 invalid arguments.
-pub fn run_with<A, S, I>(args: A, handlers: Handlers<S, I>) -> ExitCode
+pub fn run<A, S, I>(args: A, handlers: Handlers<S, I>) -> ExitCode
 where
     A: IntoIterator,
     A::Item: Into<OsString>,

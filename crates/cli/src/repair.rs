@@ -38,7 +38,7 @@ pub(crate) fn show(result: Result<Listing, String>) -> ExitCode {
 }
 
 /// Shows the possible data loss, and recovers after confirmation.
-pub(crate) fn recover(options: &RecoverOptions, recover: crate::Recover) -> ExitCode {
+pub(crate) fn recover(options: &RecoverOptions, recover: crate::Repair) -> ExitCode {
     let mut out = Output::stdio();
     let run = |dry_run| {
         let data = options.data.clone();

@@ -69,7 +69,7 @@ pub(crate) fn run(
     connect: &ConnectArgs,
     command: Remote,
     try_module: RunTrial,
-    support: Option<Support>,
+    support: Support,
 ) -> ExitCode {
     let mut out = Output::stdio();
     for (key, _) in connect.settings() {
@@ -86,9 +86,7 @@ pub(crate) fn run(
             return ExitCode::from(2);
         }
     };
-    if let Some(support) = support {
-        session.ignores_topic_config = support.ignores_topic_config;
-    }
+    session.ignores_topic_config = support.ignores_topic_config;
 
     let outcome = block_on(commands::execute(&mut session, command));
     finish(&mut session.out, outcome)

@@ -99,16 +99,8 @@ pub fn visible_epoch(stored: i32, client_id: Option<&str>) -> i32 {
     }
 }
 
-/// Commits offsets, without their epochs, for a group that has no members.
+/// Commits offsets for a group that has no members, each with this leader epoch in place of its own.
 pub async fn commit(
-    coordinator: &Connection,
-    group: &str,
-    offsets: &GroupOffsets,
-) -> Result<(), ClientError> {
-    commit_with_epoch(coordinator, group, offsets, -1).await
-}
-
-pub(crate) async fn commit_with_epoch(
     coordinator: &Connection,
     group: &str,
     offsets: &GroupOffsets,
@@ -344,7 +336,7 @@ impl Pass<'_> {
             renews || local.get(partition).map(text) != Some(text(wanted))
         });
         if !wanted.is_empty() {
-            commit_with_epoch(&coordinator, group, &wanted, COPIED_EPOCH).await?;
+            commit(&coordinator, group, &wanted, COPIED_EPOCH).await?;
         }
         Ok(Some(all))
     }

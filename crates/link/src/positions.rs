@@ -143,8 +143,7 @@ impl Difference {
     pub async fn adopt_source(&self, local: &Client) -> Result<(), ClientError> {
         if !self.source.is_empty() {
             let coordinator = coordinator_of(local, &self.group).await?;
-            groups::commit_with_epoch(&coordinator, &self.group, &self.source, COPIED_EPOCH)
-                .await?;
+            groups::commit(&coordinator, &self.group, &self.source, COPIED_EPOCH).await?;
         }
         let mut surplus = self.local.clone();
         surplus.retain(|partition, _| !self.source.contains_key(partition));

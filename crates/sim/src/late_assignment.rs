@@ -20,7 +20,7 @@ pub fn commit_assignment_late() -> Result<(), Violation> {
         ..GroupConfig::default()
     };
 
-    let (mut shard, _) = ShardLoader::new().finish(NOW, config);
+    let (mut shard, _) = ShardLoader::default().finish(NOW, config);
     let mut joined = shard.join(NOW, ReplyToken(1), &join(1), &());
     joined.replies.extend(shard.on_tick(NOW, NOW.wall).replies);
     let [(_, Reply::Join(leader))] = &joined.replies[..] else {

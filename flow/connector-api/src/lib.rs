@@ -3,8 +3,6 @@
 //! A SQL table implements [`table::TableConnector`]. The section of a connector file implements
 //! [`Endpoint`] and either [`source::Source`] or [`sink::Sink`]. It only moves records: offsets,
 //! batching, retries, bad records and fencing belong to the runtime.
-//!
-//! This crate is internal to the worker, and its interface can change in any release.
 
 pub mod content;
 pub mod drivers;

@@ -64,19 +64,6 @@ impl Column {
             Buffers::Values(all) => all.truncate(rows),
         }
     }
-
-    /// Returns the value of a row.
-    pub fn value(&self, row: usize) -> Value {
-        match &self.buffers {
-            _ if !self.is_valid[row] => Value::Null,
-            Buffers::Ints(all) => Value::Int(all[row]),
-            Buffers::Doubles(all) => Value::Double(all[row]),
-            Buffers::Texts(offsets, bytes) => Value::string(String::from_utf8_lossy(
-                &bytes[offsets[row] as usize..offsets[row + 1] as usize],
-            )),
-            Buffers::Values(all) => all[row].clone(),
-        }
-    }
 }
 
 /// Appends to the buffers of [`Buffers::Texts`].

@@ -1,6 +1,4 @@
 //! Plans and runs jobs: their changelogs, the catalog, connector files and the handover with Flink.
-//!
-//! This crate is internal to the worker, and its interface can change in any release.
 
 pub mod allocator;
 pub mod catalog;

@@ -1,6 +1,4 @@
 //! A job's local state store, its epochs and its errors.
-//!
-//! This crate is internal to the worker, and its interface can change in any release.
 
 pub mod allowed_paths;
 mod backlog;

@@ -147,12 +147,6 @@ impl<D: Disk> Adoption<D> {
         self.empty_prefix_start.filter(is_near).unwrap_or(base)
     }
 
-    /// Offset after the last record so far.
-    #[must_use]
-    pub fn next_offset(&self) -> Offset {
-        self.next_offset
-    }
-
     /// Adds the next segment, whose file must be at [`Self::log_path`]. A torn tail that starts at
     /// or after `recovery_point` is truncated, and its size and the reason are returned. No segment
     /// may follow a truncated one.

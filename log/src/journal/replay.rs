@@ -6,7 +6,7 @@ use thalweg_model::{LogIndex, Term};
 
 use super::chunk::ChunkId;
 use super::format::Row;
-use super::{BlockSequence, EntryKind, HardState};
+use super::{BlockSequence, EntryKind};
 use crate::GroupId;
 
 /// The entries since the last checkpoint, in the order they were made durable.
@@ -101,23 +101,6 @@ impl ReplayedEntry {
             payload_bytes: row.bytes,
             payload_crc: row.crc,
             location: row.inline.then_some(location),
-        }
-    }
-
-    /// The hard state that it records, if it records one.
-    #[must_use]
-    pub fn hard_state(&self) -> Option<HardState> {
-        match self.kind {
-            EntryKind::HardState { vote } => Some(HardState {
-                term: self.term,
-                vote,
-                commit: self.index,
-            }),
-            EntryKind::Append { .. }
-            | EntryKind::Truncate
-            | EntryKind::Begin
-            | EntryKind::Membership
-            | EntryKind::Checkpoint { .. } => None,
         }
     }
 }

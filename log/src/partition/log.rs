@@ -189,12 +189,6 @@ impl<D: Disk> PartitionLog<D> {
         self.config = config;
     }
 
-    /// Where the files are.
-    #[must_use]
-    pub fn files(&self) -> &PartitionFiles<D> {
-        &self.files
-    }
-
     /// See [`Disk::is_short_of_files`].
     #[must_use]
     pub fn is_short_of_files(&self) -> bool {

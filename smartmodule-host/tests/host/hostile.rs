@@ -98,7 +98,7 @@ fn limit_violations_add_penalty_points_and_successes_remove_them() {
 
 #[test]
 fn instances_are_capped_without_a_pool() {
-    let engine = Engine::compiling_for(None, Allocation::OnDemand).unwrap();
+    let engine = Engine::compiling(None, Allocation::OnDemand).unwrap();
     let module = Module::compile(&engine, &guest(ADDRESS, "i32.const 0", "")).unwrap();
     let start = || {
         let mut session = session(vec![step("idle", module.clone(), &[])]);

@@ -173,7 +173,6 @@ fn instances_are_renewed_before_they_run_out_of_memory() {
 fn module_kind_and_exports_are_detected() {
     for kind in Kind::ALL {
         assert_eq!(module(kind.name()).kind(), kind);
-        assert_eq!(Kind::from_name(kind.name()), Some(kind));
     }
     assert!(module("init").facts().has_init);
     assert!(module("look-back").facts().has_look_back);

@@ -59,12 +59,6 @@ impl<'a> Reader<'a> {
         self.flexible = flexible;
     }
 
-    /// Whether lengths are compact and structs end with tagged fields.
-    #[must_use]
-    pub fn is_flexible(&self) -> bool {
-        self.flexible
-    }
-
     /// How many bytes were read.
     #[must_use]
     pub fn position(&self) -> usize {

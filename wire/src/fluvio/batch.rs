@@ -237,12 +237,6 @@ impl BatchWriter {
         self.next
     }
 
-    /// Bytes written so far.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.out.len()
-    }
-
     /// Whether there is no batch at all.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -23,12 +23,6 @@ pub struct ShardLoader {
 }
 
 impl ShardLoader {
-    /// Creates a loader with empty state.
-    #[must_use]
-    pub fn new() -> Self {
-        Self::default()
-    }
-
     /// Replays one committed record, in log order.
     pub fn replay(&mut self, record: &Record) {
         let lost = match record {

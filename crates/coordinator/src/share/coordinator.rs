@@ -236,12 +236,6 @@ impl ShareStateShard {
         effects
     }
 
-    /// A committed state.
-    #[must_use]
-    pub fn state(&self, key: &ShareKey) -> Option<&Arc<ShareState>> {
-        self.table.committed().get(key)
-    }
-
     /// The committed states, equal to a replay of the log.
     #[must_use]
     pub fn durable(&self) -> &BTreeMap<ShareKey, Arc<ShareState>> {

@@ -8,7 +8,6 @@ use thalweg_model::{PartitionIndex, ProducerId};
 
 use super::pending_txn_offsets::PendingTxnOffsets;
 use super::{CommittedOffset, Record, StoredGroup};
-use crate::consumer::ConsumerGroup;
 use crate::modern::ModernGroup;
 use crate::runtime::{BatchError, marker_result};
 use crate::transaction::TransactionResult;
@@ -158,12 +157,6 @@ impl DurableState {
     #[must_use]
     pub fn group(&self, group: &GroupId) -> Option<&StoredGroup> {
         self.groups.get(group)
-    }
-
-    /// Looks up a consumer group.
-    #[must_use]
-    pub fn consumer_group(&self, group: &GroupId) -> Option<&ConsumerGroup> {
-        self.modern.get(group)?.as_consumer()
     }
 
     /// Looks up a consumer, share or streams group.

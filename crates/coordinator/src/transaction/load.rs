@@ -19,12 +19,6 @@ pub struct TransactionLoader {
 }
 
 impl TransactionLoader {
-    /// Creates a loader with empty state.
-    #[must_use]
-    pub fn new() -> Self {
-        Self::default()
-    }
-
     /// Replays one committed record, in log order.
     pub fn replay(&mut self, record: &TransactionRecord) {
         match &record.value {

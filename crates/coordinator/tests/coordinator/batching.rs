@@ -105,7 +105,7 @@ fn heartbeat(
 #[test]
 fn the_joins_of_one_interval_share_an_assignment() {
     for kind in [Kind::Pattern, Kind::Names, Kind::Share] {
-        let (mut shard, _) = ShardLoader::new().finish(at(0), GroupConfig::default());
+        let (mut shard, _) = ShardLoader::default().finish(at(0), GroupConfig::default());
         let (topics, mut members) = (Numbered::default(), vec![Member::default(); MEMBERS]);
         for member in members.iter_mut().enumerate() {
             heartbeat(&mut shard, &topics, kind, member, at(0));

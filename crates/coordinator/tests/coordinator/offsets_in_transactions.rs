@@ -67,7 +67,7 @@ impl Harness {
             offsets_retention_check_interval_ms: 100,
             ..GroupConfig::default()
         };
-        let (shard, _) = ShardLoader::new().finish(Now::default(), config);
+        let (shard, _) = ShardLoader::default().finish(Now::default(), config);
         Self {
             shard,
             log: Vec::new(),
@@ -159,7 +159,7 @@ impl Harness {
             self.apply_effects(effects);
         }
 
-        let mut loader = ShardLoader::new();
+        let mut loader = ShardLoader::default();
         for batch in &self.log {
             loader.replay_batch(batch).unwrap();
         }

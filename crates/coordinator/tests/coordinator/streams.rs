@@ -88,7 +88,7 @@ fn group() -> GroupId {
 
 impl Harness {
     fn new() -> Self {
-        let (shard, _) = ShardLoader::new().finish(now(0), GroupConfig::default());
+        let (shard, _) = ShardLoader::default().finish(now(0), GroupConfig::default());
         Self {
             shard,
             topics: TestTopics([("lines".into(), 5)].into()),
@@ -103,7 +103,7 @@ impl Harness {
 
     /// Loads a new coordinator from the committed log.
     fn fail_over(&mut self) {
-        let mut loader = ShardLoader::new();
+        let mut loader = ShardLoader::default();
         for record in &self.log {
             let (key, value) = record.encode().unwrap();
             let read = Record::decode(Some(&key), value.as_deref()).unwrap();

@@ -188,7 +188,7 @@ impl Running {
 
     /// Replays the committed records of an offsets partition.
     fn replay(&mut self, group: GroupId, source: ReadSource) -> Result<ShardLoader, String> {
-        let mut loader = ShardLoader::new();
+        let mut loader = ShardLoader::default();
         self.scan(group, source, Offset::ZERO, |batch| {
             let mut damage = None;
             Record::for_each_in_batch(batch, |record| match record {

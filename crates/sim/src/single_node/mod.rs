@@ -236,7 +236,7 @@ type Loaded = (TransactionLoader, ShardLoader);
 
 fn replay(node: &mut SequentialNode) -> Result<Loaded, Violation> {
     let damaged = |detail: String| Violation::new("a coordinator can read its log", detail);
-    let (mut states, mut offsets) = (TransactionLoader::new(), ShardLoader::new());
+    let (mut states, mut offsets) = (TransactionLoader::default(), ShardLoader::default());
     for batch in node.read_all(partition(TRANSACTIONS_TOPIC), 0)?.1 {
         let mut outcome = Ok(());
         TransactionRecord::for_each_in_batch(&batch, |record| match record {

@@ -1,6 +1,4 @@
 //! PostgreSQL, MySQL, SQLite and DuckDB: change data capture, SQL tables and sinks.
-//!
-//! This crate is internal to the worker, and its interface can change in any release.
 
 pub mod capture;
 pub mod cdc;

@@ -1,6 +1,4 @@
 //! Local files and S3 as SQL tables, and the connectors s3-source and s3-sink.
-//!
-//! This crate is internal to the worker, and its interface can change in any release.
 
 pub mod filesystem;
 pub mod legacy_csv;

@@ -171,11 +171,6 @@ impl Changes {
     pub fn is_empty(&self) -> bool {
         self.lengths.is_empty()
     }
-
-    /// The size of all keys and values.
-    pub fn bytes(&self) -> usize {
-        self.blocks.iter().map(Vec::len).sum()
-    }
 }
 
 /// One table of the store.

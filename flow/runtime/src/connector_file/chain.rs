@@ -92,8 +92,8 @@ impl Step {
             // Each retry loads the chain again, so its machine code is kept if there is a place for
             // it.
             let cache = cache_directory().map(|directory| directory.join("smartmodules"));
-            let engine = Engine::compiling_for(cache.as_deref(), Allocation::OnDemand)
-                .or_else(|_| Engine::compiling_for(None, Allocation::OnDemand));
+            let engine = Engine::compiling(cache.as_deref(), Allocation::OnDemand)
+                .or_else(|_| Engine::compiling(None, Allocation::OnDemand));
             let engine = engine.map_err(|cause| cause.to_string())?;
             let module = host::unpack(&bytes).and_then(|bytes| Module::compile(&engine, &bytes));
             host::Step::Module {

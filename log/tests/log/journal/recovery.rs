@@ -105,7 +105,8 @@ on_both_disks! {
             let read = journal.payloads().read(&entry.location.unwrap()).unwrap();
             assert_eq!(read, members[0]);
         }
-        assert_eq!(entries[3].hard_state(), Some(state));
+        let kind = EntryKind::HardState { vote: state.vote };
+        assert_eq!((entries[3].kind, entries[3].term, entries[3].index), (kind, state.term, state.commit));
         assert_eq!((entries[4].kind, entries[4].index), (EntryKind::Truncate, LogIndex(12)));
         assert_eq!((entries[5].payload_bytes, entries[5].payload_crc), (1 << 20, 77));
         assert_eq!(entries[5].location, None);

@@ -117,7 +117,7 @@ impl Harness {
 
     /// Loads a new coordinator from the committed log.
     fn fail_over(&mut self) {
-        let mut loader = ShardLoader::new();
+        let mut loader = ShardLoader::default();
         for record in &self.log {
             let (key, value) = record.encode().unwrap();
             let read = Record::decode(Some(&key), value.as_deref()).unwrap();

@@ -122,7 +122,7 @@ fn group_id(group: usize) -> GroupId {
 
 impl Harness {
     pub(crate) fn new() -> Self {
-        let (shard, _) = ShardLoader::new().finish(Now::default(), config());
+        let (shard, _) = ShardLoader::default().finish(Now::default(), config());
         Self {
             shard,
             log: Vec::new(),
@@ -428,7 +428,7 @@ impl Harness {
     }
 
     fn loaded(&self, log: &[(Bytes, Option<Bytes>)]) -> GroupShard {
-        let mut loader = ShardLoader::new();
+        let mut loader = ShardLoader::default();
         for (key, value) in log {
             loader.replay(
                 &Record::decode(Some(key), value.as_deref())

@@ -34,7 +34,7 @@ impl Harness {
             initial_rebalance_delay_ms: 0,
             ..GroupConfig::default()
         };
-        let (shard, effects) = ShardLoader::new().finish(Now::default(), config.clone());
+        let (shard, effects) = ShardLoader::default().finish(Now::default(), config.clone());
         assert!(effects.appends.is_empty());
         Self {
             shard,
@@ -182,7 +182,7 @@ impl Harness {
     }
 
     fn reload(&mut self) {
-        let mut loader = ShardLoader::new();
+        let mut loader = ShardLoader::default();
         for (key, value) in &self.log {
             if let Some(record) = Record::decode(Some(key), value.as_deref()).unwrap() {
                 loader.replay(&record);
@@ -200,7 +200,7 @@ impl Harness {
     }
 
     fn unload(&mut self) {
-        let (empty, _) = ShardLoader::new().finish(self.now(), self.config.clone());
+        let (empty, _) = ShardLoader::default().finish(self.now(), self.config.clone());
         let shard = std::mem::replace(&mut self.shard, empty);
         self.in_flight.clear();
         let effects = shard.unload(self.now());

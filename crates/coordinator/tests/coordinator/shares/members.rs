@@ -40,7 +40,7 @@ fn group() -> GroupId {
 }
 
 fn loaded(log: &[Record], now: Now) -> GroupShard {
-    let mut loader = ShardLoader::new();
+    let mut loader = ShardLoader::default();
     for record in log {
         let (key, value) = record.encode().unwrap();
         let read = Record::decode(Some(&key), value.as_deref()).unwrap();

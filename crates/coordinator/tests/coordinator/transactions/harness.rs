@@ -58,7 +58,7 @@ impl Harness {
         };
         let epoch = LeaderEpoch::ZERO;
         let (shard, effects) =
-            TransactionLoader::new().finish(Now::default(), config.clone(), epoch);
+            TransactionLoader::default().finish(Now::default(), config.clone(), epoch);
         let mut harness = Self {
             shard,
             config,
@@ -273,7 +273,7 @@ impl Harness {
 
     /// Replays the log into a new loader.
     pub(crate) fn replay(&self) -> TransactionLoader {
-        let mut loader = TransactionLoader::new();
+        let mut loader = TransactionLoader::default();
         for (key, value) in &self.log {
             let record = TransactionRecord::decode(Some(key), value.as_deref());
             loader.replay(&record.unwrap().expect("the log holds transactions"));

@@ -40,7 +40,7 @@ impl FencedWriter {
                 transactions.with(&format!("SELECT pg_advisory_xact_lock_shared({lock});"));
         }
         Self {
-            tables: TableWriter::stateless(client, transactions),
+            tables: TableWriter::new(client, transactions),
             lock,
         }
     }

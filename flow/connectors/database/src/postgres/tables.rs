@@ -11,8 +11,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use flow_connector_api::{Error, Result};
 use tokio::time::Instant;
+use tokio_postgres::Client;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Statement};
 
 use super::catalog::OnInsert;
 use super::{Table, Transactions};
@@ -63,13 +63,8 @@ pub(crate) fn text_arrays<'a>(
 }
 
 impl TableWriter {
-    /// Takes over a connection.
-    pub fn new(client: Client) -> Self {
-        Self::stateless(client, Transactions::default())
-    }
-
     /// Takes over a connection whose settings are those of its transactions.
-    pub(crate) fn stateless(client: Client, transactions: Transactions) -> Self {
+    pub(crate) fn new(client: Client, transactions: Transactions) -> Self {
         Self {
             client,
             transactions,
@@ -139,12 +134,6 @@ impl TableWriter {
     /// Commits the open transaction if `result` is a success, and otherwise rolls it back.
     pub async fn finish(&mut self, result: Result<()>) -> Result<()> {
         ChangeWriter::finish(self, result).await
-    }
-
-    /// The statement of a shape. It fails if the table or a column is missing.
-    pub async fn prepare(&mut self, shape: &Shape) -> Result<Statement> {
-        let prepared = self.prepared(shape).await?;
-        Ok(self.client.prepare(&prepared.statement).await?)
     }
 
     /// Fails if the table or a column of a shape is missing.

@@ -31,7 +31,7 @@ pub(super) async fn open(server: &Server) -> Result<TableWriter> {
     // row.
     let settings =
         "SET LOCAL idle_in_transaction_session_timeout = '60s'; SET CONSTRAINTS ALL DEFERRED;";
-    let writer = TableWriter::stateless(client, transactions.with(settings));
+    let writer = TableWriter::new(client, transactions.with(settings));
     // Even with IF NOT EXISTS, creating takes a privilege that using does not.
     if writer.find(OFFSETS_TABLE).await.is_err() {
         let script =

@@ -10,7 +10,7 @@ use object_store::aws::AmazonS3;
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStoreExt, PutPayload};
 
-use super::{Access, Bucket, Object, Store};
+use super::{Bucket, Object, Store};
 
 /// A larger file is uploaded in parts. S3 takes 10,000 of them.
 const PART_BYTES: u64 = 8 << 20;
@@ -38,11 +38,6 @@ fn of_file(cause: std::io::Error) -> Error {
 }
 
 impl Files {
-    /// Creates a client, which connects with its first request.
-    pub fn open(access: &Access) -> Result<Self> {
-        Self::of(access.open()?)
-    }
-
     pub(crate) fn of(bucket: Bucket) -> Result<Self> {
         Store::new(&bucket).map(|store| Self(bucket, store))
     }

@@ -11,7 +11,6 @@ use std::time::Duration;
 use flow_connector_api::http::client_builder;
 use flow_connector_api::values::{Text, parse_url};
 use flow_connector_api::{Context, Result};
-use object_store::aws::AmazonS3;
 use object_store::path::Path;
 use thalweg_client::aws::{self, Credentials};
 
@@ -127,11 +126,6 @@ pub struct Access {
 }
 
 impl Access {
-    /// A client of the bucket.
-    pub fn store(&self) -> Result<AmazonS3> {
-        self.open()?.client(None)
-    }
-
     fn open(&self) -> Result<Bucket> {
         let own_endpoint = aws::process_endpoint("S3");
         let mut endpoint = self.endpoint.clone();

@@ -11,7 +11,7 @@ use iceberg::{TableIdent, TableRequirement, TableUpdate};
 use super::partitioning::Partitioner;
 use super::spool::Spool;
 use super::upserts::Upserts;
-use super::{Arrival, Definition, Offsets};
+use super::{Arrival, Offsets};
 use crate::catalog::{Catalog, Table};
 use crate::commit::{Attempts, Committer, Draft};
 use crate::files::RollingWriter;
@@ -91,20 +91,6 @@ impl TableWriter {
         table
             .map(|table| Self::new(catalog, table, &settings))
             .transpose()
-    }
-
-    /// Creates the table unless it exists.
-    pub async fn open_or_create(
-        catalog: Catalog,
-        ident: TableIdent,
-        settings: Settings,
-        definition: &Definition,
-    ) -> Result<Self> {
-        let table = match catalog.load(&ident).await? {
-            Some(table) => table,
-            None => definition.create(&catalog, &ident).await?,
-        };
-        Self::new(catalog, table, &settings)
     }
 
     pub(crate) fn new(catalog: Catalog, table: Table, settings: &Settings) -> Result<Self> {

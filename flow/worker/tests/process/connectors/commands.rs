@@ -163,7 +163,7 @@ fn a_stored_smartmodule_looks_back_and_refuses_records() {
     let of_worker = Path::new(CACHE).join("smartmodules");
     for engine in [
         Engine::new(Some(&cache)),
-        Engine::compiling_for(Some(&of_worker), Allocation::OnDemand),
+        Engine::compiling(Some(&of_worker), Allocation::OnDemand),
     ] {
         module_cache::compile(&engine.unwrap(), module.as_ref());
     }

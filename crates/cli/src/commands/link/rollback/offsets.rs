@@ -116,7 +116,7 @@ pub(super) async fn commit(
     loop {
         let attempt = async {
             let coordinator = client.broker(client.coordinator(group).await?).await?;
-            groups::commit(&coordinator, group, offsets).await
+            groups::commit(&coordinator, group, offsets, -1).await
         };
         match attempt.await {
             Ok(()) => return Ok(()),

@@ -35,8 +35,11 @@ impl Pairs {
             memory_bytes: 1 << 20,
             key: definition.key.clone(),
         };
-        let writer = TableWriter::open_or_create(catalog.clone(), ident("t"), settings, definition);
-        let mut writer = writer.await.unwrap();
+        if catalog.load(&ident("t")).await.unwrap().is_none() {
+            definition.create(catalog, &ident("t")).await.unwrap();
+        }
+        let writer = TableWriter::open(catalog.clone(), ident("t"), settings);
+        let mut writer = writer.await.unwrap().unwrap();
         Self {
             layout: writer.bind(&definition.fields).unwrap(),
             writer,
