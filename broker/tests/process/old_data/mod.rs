@@ -1,9 +1,9 @@
 //! Upgrades: a data directory of an earlier build opens with every record, committed offset and
 //! config.
 //!
-//! `data/` has directories that releases 0.1.0, 0.4.0 and 0.5.0 wrote, after a clean stop and after
-//! a kill, each with a dump of what that build served. The killed broker of 0.5.0 was caching
-//! writes, so its directory has format 5. To add those of another build:
+//! `data/` has directories that earlier releases wrote, after a clean stop and after a kill, each
+//! with a dump of what that build served. A broker that was killed while it cached writes has left
+//! format 5. To add those of another build:
 //! `THALWEG_BIN=<its binary> THALWEG_KEEP_DATA=<name> cargo test -p thalweg-broker --test process old_data`.
 
 mod aging;

@@ -87,7 +87,7 @@ const OWN: &[OwnSetting] = &[
     OwnSetting {
         name: "thalweg.balancer.mode",
         default: "auto",
-        meaning: "`off`, `repair` or `continuous`; see [balancing](balancing.md#modes). `auto`: `repair`, or `off` in some [upgraded clusters](upgrade-notes.md#mixed-clusters). All balancer settings can change at run time, for the whole cluster.",
+        meaning: "`off`, `repair` or `continuous`; see [balancing](balancing.md#modes). `auto`: `repair`, or `off` in some [upgraded clusters](upgrade-notes.md#clusters-of-earlier-releases). All balancer settings can change at run time, for the whole cluster.",
     },
     OwnSetting {
         name: "thalweg.balancer.moves.per.node",
