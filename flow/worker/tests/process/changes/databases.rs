@@ -338,9 +338,9 @@ fn a_source_in_another_database_is_read_again() {
 #[test]
 fn a_job_of_an_earlier_release_asks_before_it_deletes_from_a_database() {
     let (stage, server) = (Stage::new(), Postgres::start(TOTALS));
+    stage.sell("c:1");
     stage.run("", &totals(&stage, &server, SUM));
     stage.forget_lineage();
-    stage.sell("c:1");
     stage.forget_keys();
     stage.sell("b:1");
     let edited = totals(&stage, &server, LARGE_SUMS);
