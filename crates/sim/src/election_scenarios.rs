@@ -73,6 +73,27 @@ pub fn elect_corrupt_replica(seed: u64) -> Outcome {
     })
 }
 
+/// One of two replicas takes over. A bit of it flips, and its next start cannot open it. A flip
+/// alone rarely has that effect, so it loses its newest segment too.
+#[must_use]
+pub fn flip_bit_of_sole_voter(seed: u64) -> Outcome {
+    run_scenario(seed, QUORUM_WAIT_MS, ROLES[..3].into(), 2, |world| {
+        let partition = world.catalog.user_partitions()[0];
+        let (sole_voter, partner) = (BROKERS[0], BROKERS[1]);
+        world.phase(&[], &[])?;
+        world.phase(&[], &[])?;
+        world.phase(&[partner], &[])?;
+        let target = world.node(sole_voter).flip_target(partition);
+        world.stop(sole_voter, Crash::Kill);
+        let node = world.node(sole_voter);
+        node.lose_newest_segment(partition);
+        // A try fails if it picks a kind of file that is gone or empty.
+        let flipped = target.and_then(|it| (0..100).find_map(|_| node.flip_in_replica(&it)));
+        world.flips += u64::from(flipped.is_some());
+        world.phase(&[], &[sole_voter, partner])
+    })
+}
+
 impl World {
     fn await_election(&mut self) -> Result<(), Violation> {
         let deadline = self.schedule.now().after_ms(10_000);

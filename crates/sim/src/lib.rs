@@ -61,7 +61,9 @@ pub use drill::{
     return_folders_with_cached_record, return_with_reused_replica_id, revert_beside_learner,
     revert_unsaved_sole_voter, run_drill,
 };
-pub use election_scenarios::{elect_corrupt_replica, elect_damaged_replica, elect_stale_replica};
+pub use election_scenarios::{
+    elect_corrupt_replica, elect_damaged_replica, elect_stale_replica, flip_bit_of_sole_voter,
+};
 pub use late_assignment::commit_assignment_late;
 pub use mirror::{MirrorOutcome, mirror_and_promote};
 pub use power_loss::{PowerLoss, PowerLossOutcome, PowerLossSituations, Progress, power_loss};
@@ -72,7 +74,7 @@ pub use reverts::{
     elect_learner_of_restored_voter, give_up_after_blackout, give_up_beside_learner,
     give_up_partner, restore_after_blackout, restore_beside_failing_voter, restore_beside_learner,
     restore_elected_replica, restore_sole_controller, restore_sole_voter,
-    restore_to_before_registration, return_from_blackout,
+    restore_to_before_registration, return_from_blackout, revert_without_witness,
 };
 pub use run::{Outcome, Plan, run, run_with_follower_reads};
 pub use single_node::play_anomaly;

@@ -319,6 +319,31 @@ pub fn restore_elected_replica(seed: u64, is_copy: bool) -> Outcome {
     })
 }
 
+/// A node is cut off when another is backed up. That one is reverted, and reaches only the first, so
+/// no witness knows what the third has committed with it. It restarts once more at a random moment.
+#[must_use]
+pub fn revert_without_witness(seed: u64) -> Outcome {
+    run_scenario(seed, QUORUM_WAIT_MS, vec![Role::Combined; 3], 3, |world| {
+        world.node(RESTORED).back_up();
+        world.network.isolate(THIRD, &[FIRST, RESTORED]);
+        world.phase(&[], &[])?;
+
+        world.stop(FIRST, Crash::PowerLoss);
+        world.revert(false);
+        // The last status of the stopped node would prove the rollback, so it must not arrive.
+        world.phase(&[], &[])?;
+        world.network.reconnect_all();
+        world.schedule.after(0, Event::Start(RESTORED));
+        let delay_us = world.random.below(PHASE_US);
+        world.run_until(world.schedule.now().0 + delay_us)?;
+        world.stop(RESTORED, Crash::Kill);
+        for _ in 0..4 {
+            world.phase(&[], &[RESTORED])?;
+        }
+        world.phase(&[], &[FIRST])
+    })
+}
+
 /// Runs the steps while a producer writes to one topic, and then the checks of every run.
 pub(crate) fn run_scenario(
     seed: u64,

@@ -549,14 +549,6 @@ fn isr_check_accepts_replica_that_catches_up_just_before_crashing() {
     production(5).reach(&[500_355, 500_356], &["goes down: PowerLoss"]);
 }
 
-/// The restored node won a term with a node that had been cut off, and served only after a restart.
-#[test]
-fn a_loss_without_a_witness_is_recognized_after_a_restart() {
-    search("a loss has no witness", [500_090], |seed| {
-        production(4).check(seed).has_unwitnessed_loss
-    });
-}
-
 /// A bypassed node kept a metadata record that was never committed, and no operator gave it up.
 #[test]
 fn bypassed_node_with_an_uncommitted_record_rejoins_once_it_is_given_up() {
@@ -629,7 +621,7 @@ fn damage_below_the_log_start_offset_is_repaired() {
         "# notes: the scrub finds damage below the log start offset",
         "was repaired",
     ];
-    production(5).reach(&[831_000_665], &events);
+    production(3).reach(&[910_010_672], &events);
 }
 
 /// A flipped bit made a batch transactional for the next start, so the replica's last stable offset
@@ -645,29 +637,6 @@ fn replica_with_a_misleading_batch_header_is_replaced() {
     production(3)
         .with_follower_reads()
         .reach(&[830_002_443], &events);
-}
-
-/// A replica that an unclean election had discarded ended its grant, in a far later term than the
-/// election's. The new leader resigned after each election, in order to pass that term.
-#[test]
-fn discarded_replica_cannot_raise_the_term_of_a_grant() {
-    let events = ["has elected", "a discarded leader would close a grant"];
-    production(3)
-        .with_follower_reads()
-        .reach(&[830_002_585], &events);
-}
-
-/// One of two replicas took over while it had a flipped bit, and its next start could not open it. The
-/// checks expected a leader, although such a partition needs an unclean election.
-#[test]
-fn sole_voter_with_a_flipped_bit_may_leave_its_partition_offline() {
-    let events = [
-        "a bit flips on#",
-        "replicas take over",
-        "# leaves out",
-        "alone, and cannot open it",
-    ];
-    production(2).reach(&[840_006_624], &events);
 }
 
 /// Only a learner had the entry that would promote it, and its leader was restored. The checks

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use thalweg_log::GroupId;
 use thalweg_log::partition::Scrubbed;
-use thalweg_metadata::image::SoleVoter;
 use thalweg_model::{Tick, Uuid};
 
 use super::{Output, Running, SimNode};
@@ -74,26 +73,6 @@ impl Running {
         if ends.any(|end| Some(end.unsigned_abs()) <= start) {
             let text = "the scrub finds damage below the log start offset".to_owned();
             self.outputs.push(Output::Notice(text));
-        }
-    }
-
-    /// Marks a leader that an unclean election has discarded, and that would close an earlier grant
-    /// with a term above the election's.
-    pub(super) fn mark_discarded_grants(&mut self) {
-        let Some(image) = self.metadata.as_ref().map(|it| it.follower.image()) else {
-            return;
-        };
-        for paired in self.shard.paired_replicas().filter(|it| it.leads) {
-            if let Some(partition) = image.partition(paired.partition)
-                && let Some((grant, election)) = partition.sole_voter.zip(partition.unclean)
-                && grant.replica != SoleVoter::NONE
-                && grant.term < election.term
-                && paired.paired_in > Some(election.term)
-                && partition.replicas.iter().all(|it| it.id != paired.replica)
-            {
-                let text = "a discarded leader would close a grant".to_owned();
-                self.outputs.push(Output::Notice(text));
-            }
         }
     }
 

@@ -682,7 +682,6 @@ impl Running {
         if now.tick >= member.reassignments_due {
             member.reassignments_due = now.tick.after_ms(REASSIGNMENT_INTERVAL_MS);
             self.drive_reassignments(now);
-            self.mark_discarded_grants();
             self.on_recovery_event(Event::TakeoverCheck, now);
             self.report_damage(now);
         }

@@ -1,6 +1,11 @@
 //! Unclean elections keep what can be kept.
 
-use thalweg_sim::{Outcome, elect_corrupt_replica, elect_damaged_replica, elect_stale_replica};
+use thalweg_sim::{
+    Outcome, elect_corrupt_replica, elect_damaged_replica, elect_stale_replica,
+    flip_bit_of_sole_voter,
+};
+
+use crate::situation::search;
 
 fn seeds() -> impl Iterator<Item = u64> {
     1..=std::env::var("THALWEG_ELECTION_SEEDS").map_or(1, |count| count.parse().unwrap())
@@ -38,4 +43,14 @@ fn a_repeated_election_does_not_interrupt_a_salvage() {
         // Six elections are due before the salvage. One may confirm the replica as it begins to lead.
         assert!(outcome.unclean_elections <= 2, "seed {seed}");
     }
+}
+
+/// Such a partition needs an unclean election, so the checks must not expect a leader.
+#[test]
+fn sole_voter_with_a_flipped_bit_may_leave_its_partition_offline() {
+    search("the sole voter cannot be opened", 1..=3, |seed| {
+        let outcome = flip_bit_of_sole_voter(seed);
+        assert_eq!(outcome.violation, None, "seed {seed}");
+        outcome.trace.text().contains("alone, and cannot open it")
+    });
 }

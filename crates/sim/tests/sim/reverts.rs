@@ -5,8 +5,10 @@ use thalweg_sim::{
     Outcome, elect_learner_of_restored_voter, give_up_after_blackout, give_up_beside_learner,
     give_up_partner, restore_after_blackout, restore_beside_failing_voter, restore_beside_learner,
     restore_elected_replica, restore_sole_controller, restore_sole_voter,
-    restore_to_before_registration, return_from_blackout,
+    restore_to_before_registration, return_from_blackout, revert_without_witness,
 };
+
+use crate::situation::search;
 
 fn assert_keeps_all(outcome: &Outcome) {
     assert_eq!(outcome.violation, None);
@@ -122,4 +124,14 @@ fn giving_up_a_node_ends_the_wait_without_an_unclean_election() {
         assert_eq!(outcome.unclean_elections, 0);
         assert!(outcome.acknowledged > 50, "{}", outcome.acknowledged);
     }
+}
+
+/// The checks once missed such a loss, because the reverted node served only after a restart.
+#[test]
+fn a_loss_without_a_witness_is_recognized_after_a_restart() {
+    search("a loss has no witness", 1..=4, |seed| {
+        let outcome = revert_without_witness(seed);
+        assert_eq!(outcome.violation, None, "seed {seed}");
+        outcome.has_unwitnessed_loss
+    });
 }
