@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use thalweg_link::Action;
+use thalweg_link::blocker::{Blocker, Obstacle};
 use thalweg_link::settings::{Settings, altered};
 use thalweg_metadata::Controller;
 use thalweg_metadata::controller::{Outcome, Refusal};
@@ -21,6 +22,21 @@ pub(super) fn invalid(reason: impl Into<String>) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, reason)
 }
 
+/// What a response says besides its error.
+#[derive(Debug, Default)]
+pub(crate) struct Details {
+    /// Warnings, or the reasons for a refusal.
+    pub(crate) notices: Vec<String>,
+    pub(crate) obstacle: Option<Obstacle>,
+}
+
+impl Details {
+    fn refuse(&mut self, blocker: Blocker) -> Refusal {
+        self.obstacle = Some(blocker.obstacle);
+        invalid(blocker.reason)
+    }
+}
+
 /// Truncates notices to the number that a response may have.
 pub(super) fn truncate_notices(mut notices: Vec<String>) -> Vec<String> {
     if let Some(more @ 1..) = notices.len().checked_sub(LINK_NOTICES_MAX) {
@@ -31,15 +47,15 @@ pub(super) fn truncate_notices(mut notices: Vec<String>) -> Vec<String> {
 }
 
 impl Links {
-    /// Carries out a request. The notices are warnings, or the reasons for a refusal.
+    /// Carries out a request.
     pub(crate) async fn alter(
         self: &Rc<Self>,
         request: &AlterLinkRequest,
-    ) -> (Result<(), Refusal>, Vec<String>) {
-        let mut notices = Vec::new();
+    ) -> (Result<(), Refusal>, Details) {
+        let mut details = Details::default();
         let result = timeout(
             LINK_REQUEST_TIMEOUT,
-            Box::pin(self.execute(request, &mut notices)),
+            Box::pin(self.execute(request, &mut details)),
         )
         .await;
         let timed_out = |_elapsed| {
@@ -48,13 +64,14 @@ impl Links {
                 "the source did not respond in time",
             ))
         };
-        (result.unwrap_or_else(timed_out), truncate_notices(notices))
+        details.notices = truncate_notices(details.notices);
+        (result.unwrap_or_else(timed_out), details)
     }
 
     async fn execute(
         self: &Rc<Self>,
         request: &AlterLinkRequest,
-        notices: &mut Vec<String>,
+        details: &mut Details,
     ) -> Result<(), Refusal> {
         let (image, name) = (self.cluster.image(), request.name.as_str());
         let settings = request.settings.iter();
@@ -69,7 +86,7 @@ impl Links {
         };
 
         match Action::from_code(request.action).ok_or_else(|| invalid("unknown action"))? {
-            Action::Create => self.create(name, settings, notices).await,
+            Action::Create => self.create(name, settings, details).await,
             Action::Alter => {
                 let link = link()?;
                 let settings = altered(&link.settings, &settings);
@@ -81,7 +98,7 @@ impl Links {
                     .map_err(invalid)?
                     .catalog()
                     .await
-                    .map_err(invalid)?;
+                    .map_err(|it| details.refuse(it))?;
                 self.command(|controller| {
                     controller.alter_link(link, |link| link.settings = settings)
                 })
@@ -94,7 +111,7 @@ impl Links {
                 })
                 .await
             }
-            Action::Promote => self.promote(link()?, request, notices).await,
+            Action::Promote => self.promote(link()?, request, details).await,
             Action::Delete => {
                 self.command(|controller| controller.delete_link(name, request.delete_topics))
                     .await
@@ -116,7 +133,7 @@ impl Links {
         self: &Rc<Self>,
         name: &str,
         settings: Settings,
-        notices: &mut Vec<String>,
+        details: &mut Details,
     ) -> Result<(), Refusal> {
         let mut link = LinkSet {
             name: name.into(),
@@ -128,7 +145,7 @@ impl Links {
 
         let trial = LinkSyncer::new(&self.config, Arc::new(link.clone())).map_err(invalid)?;
         let (catalog, image) = (
-            trial.catalog().await.map_err(invalid)?,
+            trial.catalog().await.map_err(|it| details.refuse(it))?,
             self.cluster.image(),
         );
         if image.cluster_id() == Some(&catalog.cluster_id) {
@@ -152,7 +169,7 @@ impl Links {
             .await?;
         tracing::info!("link {name} to cluster {} is created", link.source_cluster);
         let synced = self.sync_metadata(&trial, true).await;
-        notices.extend(synced.unwrap_or_else(|reason| vec![reason]));
+        details.notices = synced.unwrap_or_else(|it| vec![it.reason]);
         Ok(())
     }
 }

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use thalweg_client::{Client, Offsets, TopicPartition};
-use thalweg_link::positions::{
-    self, CHOICE_PREFIX, DESTINATION, Difference, SOURCE, TWO_POSITIONS,
-};
+use thalweg_link::blocker::{Blocker, Obstacle};
+use thalweg_link::positions::{self, CHOICE_PREFIX, DESTINATION, Difference, SOURCE};
 use thalweg_link::report::Reports;
 use thalweg_link::settings::Patterns;
 use thalweg_metadata::record::MirrorSet;
@@ -36,17 +35,17 @@ fn choice<'a>(request: &'a AlterLinkRequest, difference: &Difference) -> Option<
 }
 
 /// Returns why the request does not settle this group's position.
-pub(super) fn blocker(request: &AlterLinkRequest, difference: &Difference) -> Option<String> {
+pub(super) fn blocker(request: &AlterLinkRequest, difference: &Difference) -> Option<Blocker> {
     let group = &difference.group;
     match choice(request, difference) {
-        Some(SOURCE) if difference.has_members => Some(format!(
+        Some(SOURCE) if difference.has_members => Some(Obstacle::Other.because(format!(
             "group '{group}' has members here; stop them, so that it can get the source's offsets"
-        )),
+        ))),
         Some(SOURCE | DESTINATION) => None,
-        _ => Some(format!(
-            "group '{group}' {TWO_POSITIONS}: {}; pass --source-offsets '{group}' or --keep-offsets '{group}'",
+        _ => Some(Obstacle::TwoPositions.because(format!(
+            "group '{group}' has two positions: {}; pass --source-offsets '{group}' or --keep-offsets '{group}'",
             difference.describe()
-        )),
+        ))),
     }
 }
 

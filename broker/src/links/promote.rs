@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use thalweg_link::blocker::{Blocker, Obstacle};
 use thalweg_link::cutover::Observed;
 use thalweg_link::groups;
 use thalweg_link::positions::differences;
@@ -15,7 +16,7 @@ use thalweg_model::{ErrorCode, ProducerId};
 use thalweg_wire::messages::AlterLinkRequest;
 use tokio::time::{sleep, timeout};
 
-use super::admin::invalid;
+use super::admin::{Details, invalid};
 use super::{Links, positions};
 use crate::limits::{LINK_QUIET, LINK_REPORT_TIMEOUT, LINK_SOURCE_TIMEOUT};
 
@@ -26,7 +27,7 @@ impl Links {
         self: &Rc<Self>,
         link: &LinkSet,
         request: &AlterLinkRequest,
-        notices: &mut Vec<String>,
+        Details { notices, obstacle }: &mut Details,
     ) -> Result<(), Refusal> {
         if self.selected_mirrors(link, request)?.is_empty() {
             return Ok(());
@@ -37,7 +38,7 @@ impl Links {
         let blockers = if request.force {
             timeout(LINK_SOURCE_TIMEOUT, checking)
                 .await
-                .unwrap_or_else(|_| Err("the source did not respond".to_owned()))
+                .unwrap_or_else(|_| Err("the source did not respond".into()))
         } else {
             checking.await
         };
@@ -45,7 +46,8 @@ impl Links {
         let is_unchecked = blockers.is_err();
         let blockers = blockers.unwrap_or_else(|reason| vec![reason]);
         if !blockers.is_empty() && !request.force {
-            *notices = blockers;
+            *obstacle = blockers.iter().map(|it| it.obstacle).min();
+            *notices = blockers.into_iter().map(|it| it.reason).collect();
             return Err(Refusal::new(
                 ErrorCode::PolicyViolation,
                 "the cutover is not safe",
@@ -54,7 +56,7 @@ impl Links {
         notices.extend(
             blockers
                 .iter()
-                .map(|reason| format!("promoted although {reason}")),
+                .map(|it| format!("promoted although {}", it.reason)),
         );
 
         let mirrors = if request.force {
@@ -127,9 +129,9 @@ impl Links {
         request: &AlterLinkRequest,
         checked: &mut Vec<Arc<MirrorSet>>,
         notices: &mut Vec<String>,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<Blocker>, Blocker> {
         if link.is_paused {
-            return Err("the link is paused".to_owned());
+            return Err(Obstacle::Paused.because("the link is paused"));
         }
 
         let syncer = self.syncer(&link.name)?;
@@ -140,7 +142,7 @@ impl Links {
             .map_err(|refusal| refusal.to_string())?;
 
         let mut catalog = syncer.catalog().await?;
-        let mut blockers = Vec::new();
+        let mut blockers = Vec::<Blocker>::new();
         if request.topics.is_empty() {
             let image = self.cluster.image();
             let mirrored: BTreeSet<_> = image
@@ -151,7 +153,7 @@ impl Links {
                 .topics
                 .keys()
                 .filter(|name| syncer.selection.has_topic(name) && !mirrored.contains(name));
-            blockers.extend(missing.map(|name| format!("topic '{name}' is not mirrored; see the link's status, or leave it out with --exclude")));
+            blockers.extend(missing.map(|name| format!("topic '{name}' is not mirrored; see the link's status, or leave it out with --exclude").into()));
         }
 
         let names: BTreeSet<_> = checked.iter().map(|mirror| &mirror.name).collect();
@@ -176,22 +178,16 @@ impl Links {
             reports,
         };
 
-        blockers.extend(
-            checked
-                .iter()
-                .filter_map(|mirror| observed.obstacle(mirror)),
-        );
+        blockers.extend(checked.iter().filter_map(|mirror| observed.blocker(mirror)));
         let active = synced
             .active
             .iter()
             .filter(|_| !request.allow_active_groups);
-        blockers.extend(
-            active.map(|group| {
-                format!("group '{group}' has members at the source; stop its consumers")
-            }),
-        );
+        blockers.extend(active.map(|group| {
+            format!("group '{group}' has members at the source; stop its consumers").into()
+        }));
         notices.extend([sync_notices, synced.unmatched].concat());
-        blockers.extend(synced.errors);
+        blockers.extend(synced.errors.into_iter().map(Blocker::from));
         blockers.extend(
             differences
                 .iter()

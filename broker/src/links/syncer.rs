@@ -7,7 +7,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_client::{Client, Offsets, TopicPartition};
+use thalweg_client::{Client, ClientError, Offsets, TopicPartition};
+use thalweg_link::blocker::{Blocker, Obstacle};
 use thalweg_link::configs::{follow, is_view};
 use thalweg_link::groups::{GroupSync, Pass, Synced};
 use thalweg_link::report::{PartitionReport, Reports};
@@ -52,6 +53,15 @@ pub(super) struct LinkSyncer {
     pub(super) progress: RefCell<BTreeMap<Uuid, Progress>>,
 }
 
+fn unreadable(error: &ClientError) -> Blocker {
+    let obstacle = if matches!(error, ClientError::Connect { .. }) {
+        Obstacle::SourceUnreachable
+    } else {
+        Obstacle::SourceUnreadable
+    };
+    obstacle.because(format!("cannot read the source: {error}"))
+}
+
 impl LinkSyncer {
     pub(super) fn new(config: &BrokerConfig, link: Arc<LinkSet>) -> Result<Self, String> {
         Ok(Self {
@@ -65,14 +75,14 @@ impl LinkSyncer {
     }
 
     /// The source's topics. Another cluster at its address is an error, unless the link is new.
-    pub(super) async fn catalog(&self) -> Result<Catalog, String> {
+    pub(super) async fn catalog(&self) -> Result<Catalog, Blocker> {
         let catalog = survey::catalog(&self.source, None).await;
-        let catalog = catalog.map_err(|error| format!("cannot read the source: {error}"))?;
+        let catalog = catalog.map_err(|error| unreadable(&error))?;
         let (known, found) = (&*self.link.source_cluster, &catalog.cluster_id);
         if !known.is_empty() && known != found {
-            return Err(format!(
-                "the source's address belongs to cluster {found}, not to {known}"
-            ));
+            return Err(
+                format!("the source's address belongs to cluster {found}, not to {known}").into(),
+            );
         }
         Ok(catalog)
     }
@@ -220,7 +230,7 @@ impl Links {
                     ));
                     notices
                 }
-                Err(reason) => vec![reason],
+                Err(blocker) => vec![blocker.reason],
             };
             let before = syncer.notices.replace(notices.clone());
             for notice in notices.iter().filter(|notice| !before.contains(notice)) {
@@ -244,7 +254,11 @@ impl Links {
 
     /// Copies ACLs, quotas, topics and their configs once. ACLs come first, so that they protect
     /// new topics.
-    pub(super) async fn sync_metadata(&self, syncer: &LinkSyncer, is_first: bool) -> Notices {
+    pub(super) async fn sync_metadata(
+        &self,
+        syncer: &LinkSyncer,
+        is_first: bool,
+    ) -> Result<Vec<String>, Blocker> {
         let LinkSyncer {
             link,
             selection,
@@ -294,9 +308,7 @@ impl Links {
 
         let configs = survey::configs(source, catalog.topics.keys()).await;
         let mut topics = Vec::new();
-        for (name, configs) in
-            configs.map_err(|error| format!("cannot read the source: {error}"))?
-        {
+        for (name, configs) in configs.map_err(|error| unreadable(&error))? {
             match (catalog.topics.get(&name), configs) {
                 (Some(_), Ok(configs)) if is_view(&configs) => {
                     notices.push(format!("topic '{name}' is a view, and is not copied"));

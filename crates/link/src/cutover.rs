@@ -5,6 +5,7 @@ use std::sync::Arc;
 use thalweg_client::{Offsets, TopicPartition};
 use thalweg_metadata::record::{MirrorSet, MirrorState};
 
+use crate::blocker::{Blocker, Obstacle};
 use crate::report::{PartitionReport, Reports};
 use crate::survey::Catalog;
 
@@ -23,10 +24,11 @@ impl Observed {
     /// Why promoting this topic would lose or break something, in one sentence; `None` if it is
     /// safe.
     #[must_use]
-    pub fn obstacle(&self, mirror: &MirrorSet) -> Option<String> {
+    pub fn blocker(&self, mirror: &MirrorSet) -> Option<Blocker> {
+        let stopped = |reason| Some(Obstacle::TopicStopped.because(reason));
         let name = &mirror.name;
         if mirror.state == MirrorState::Failed {
-            return Some(format!("topic '{name}' has failed: {}", mirror.cause));
+            return stopped(format!("topic '{name}' has failed: {}", mirror.cause));
         }
 
         let Some(source) = self
@@ -35,7 +37,7 @@ impl Observed {
             .get(name)
             .filter(|topic| topic.id == mirror.source)
         else {
-            return Some(format!("topic '{name}' cannot be found at the source"));
+            return stopped(format!("topic '{name}' cannot be found at the source"));
         };
 
         let mut obstacles = source.leaders.keys().filter_map(|&index| {
@@ -49,8 +51,8 @@ impl Observed {
         });
         let first = obstacles.next()?;
         Some(match obstacles.count() {
-            0 => first,
-            more => format!("{first}; {more} more of its partitions are not ready"),
+            0 => first.into(),
+            more => format!("{first}; {more} more of its partitions are not ready").into(),
         })
     }
 }

@@ -9,6 +9,7 @@
     reason = "errors are those of the client, or the text that the user sees"
 )]
 
+pub mod blocker;
 pub mod configs;
 pub mod cursor;
 pub mod cutover;

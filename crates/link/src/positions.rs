@@ -17,8 +17,6 @@ pub const CHOICE_PREFIX: &str = "offsets.of.";
 pub const SOURCE: &str = "source";
 /// The value that chooses this cluster's offsets.
 pub const DESTINATION: &str = "destination";
-/// Follows the group's name in the reason for a refusal that only a choice ends.
-pub const TWO_POSITIONS: &str = "has two positions";
 
 /// A message names this many of a group's partitions.
 const PARTITIONS_SHOWN_MAX: usize = 3;

@@ -16,19 +16,28 @@ pub struct AlterLinkResponse {
     pub error_message: Option<Str>,
     /// Versions 0+.
     pub notices: Vec<Str>,
+    /// Versions 0+, tag 0.
+    pub obstacle: i8,
 }
 
 impl Element for AlterLinkResponse {
     const MIN_WIRE_SIZE: usize = 9;
 
     fn read(d: &mut Decoder<'_>, version: i16) -> Result<Self, DecodeError> {
-        let m = Self {
+        let mut m = Self {
             throttle_time_ms: d.i32()?,
             error_code: d.i16()?,
             error_message: d.nullable_string()?,
             notices: d.array(version)?,
+            obstacle: 0,
         };
-        d.skip_tagged_fields()?;
+        d.tagged_fields(|d, tag| {
+            match tag {
+                0 => m.obstacle = d.i8()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(m)
     }
 
@@ -37,7 +46,13 @@ impl Element for AlterLinkResponse {
         e.i16(self.error_code);
         e.nullable_string(self.error_message.as_ref());
         e.array(&self.notices, version);
-        e.no_tagged_fields();
+        e.tagged_fields(|t| {
+            if self.obstacle != 0 {
+                t.field(0, |e| {
+                    e.i8(self.obstacle);
+                });
+            }
+        });
     }
 }
 

@@ -21,7 +21,7 @@ fn handle(call: Call) -> Reply {
 }
 
 async fn serve(request: AlterLinkRequest, caller: Caller) -> AlterLinkResponse {
-    let (result, notices) = caller.kafka.links.alter(&request).await;
+    let (result, details) = caller.kafka.links.alter(&request).await;
     let (error_code, error_message) = result
         .err()
         .as_ref()
@@ -30,7 +30,8 @@ async fn serve(request: AlterLinkRequest, caller: Caller) -> AlterLinkResponse {
     AlterLinkResponse {
         error_code,
         error_message,
-        notices: notices.into_iter().map(Into::into).collect(),
+        notices: details.notices.into_iter().map(Into::into).collect(),
+        obstacle: details.obstacle.map_or(0, |it| it as i8),
         ..AlterLinkResponse::default()
     }
 }

@@ -11,11 +11,12 @@ mod verify;
 
 use clap::{Args, Subcommand};
 use thalweg_link::Action as Change;
+use thalweg_link::blocker::Obstacle;
 use thalweg_link::settings::{ON_NODES, Settings, THROTTLE};
 use thalweg_wire::messages::alter_link_request::AlteredLinkSetting;
 use thalweg_wire::messages::{AlterLinkRequest, AlterLinkResponse};
 
-use self::options::{CHECK_SOURCE, SelectionArgs, SourceArgs, UNREADABLE_SOURCE};
+use self::options::{CHECK_SOURCE, SelectionArgs, SourceArgs};
 use crate::client::{ClientError, check_text};
 use crate::failure::Failure;
 use crate::output::FormatArgs;
@@ -230,8 +231,11 @@ async fn change(
     let response = session.client.send(&request).await?;
     let context = format!("link '{}' was not {verb}", request.name);
     check_response(&response, &context).map_err(|failure| {
-        let reason = response.error_message.as_deref().unwrap_or_default();
-        if !reason.starts_with(UNREADABLE_SOURCE) {
+        let obstacle = Obstacle::from_code(response.obstacle);
+        if !matches!(
+            obstacle,
+            Obstacle::SourceUnreachable | Obstacle::SourceUnreadable
+        ) {
             failure
         } else if request
             .settings

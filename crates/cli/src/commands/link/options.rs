@@ -12,8 +12,6 @@ use crate::commands::quantity;
 use crate::failure::Failure;
 use crate::{client_properties, properties};
 
-/// The brokers begin their message with the same words.
-pub(super) const UNREADABLE_SOURCE: &str = "cannot read the source";
 pub(super) const CHECK_SOURCE: &str =
     "check --source, and pass its TLS and SASL settings with --source-config";
 
@@ -114,7 +112,7 @@ impl SourceArgs {
             Security::of(&entries).map_err(invalid)?,
         );
         let metadata = client.metadata(Some(&[]), false).await.map_err(|error| {
-            Failure::new(UNREADABLE_SOURCE)
+            Failure::new("cannot read the source")
                 .why(error.to_string())
                 .fix(CHECK_SOURCE)
         })?;

@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use clap::Args;
 use thalweg_link::Action;
-use thalweg_link::positions::{CHOICE_PREFIX, DESTINATION, SOURCE, TWO_POSITIONS};
+use thalweg_link::blocker::Obstacle;
+use thalweg_link::positions::{CHOICE_PREFIX, DESTINATION, SOURCE};
 use thalweg_link::settings::Settings;
 use thalweg_model::ErrorCode;
-use thalweg_wire::Str;
 use thalweg_wire::messages::AlterLinkRequest;
 use tokio::time::{Instant, sleep};
 
-use super::options::UNREADABLE_SOURCE;
 use super::status::describe;
 use super::{NameArgs, check_response, request_with_settings, warn};
 use crate::client::Client;
@@ -90,19 +89,13 @@ impl PromoteArgs {
 }
 
 /// Returns the way out of a refusal. It names `--force` only if the source does not respond.
-fn remedy(name: &str, reasons: &[Str]) -> String {
-    let has = |text: &str| reasons.iter().any(|reason| reason.contains(text));
-    if has(&format!("{UNREADABLE_SOURCE}: cannot reach")) {
-        "try again when the source responds; only if it is lost for good, --force abandons what is not copied".to_owned()
-    } else if has("the link is paused") {
-        format!("run `thalweg link resume {name}`, and try again with --wait")
-    } else if has("' has failed: ") || has("cannot be found at the source") {
-        "see docs/reference/links.md#when-a-topic-stops, or promote the other topics with --topic"
-            .to_owned()
-    } else if has(TWO_POSITIONS) {
-        "choose --source-offsets for a group that was only tried here, and --keep-offsets for one whose application has already moved".to_owned()
-    } else {
-        "remove the causes, and try again; --wait retries until the mirror has caught up, or --timeout expires".to_owned()
+fn remedy(name: &str, obstacle: Obstacle) -> String {
+    match obstacle {
+        Obstacle::SourceUnreachable => "try again when the source responds; only if it is lost for good, --force abandons what is not copied".to_owned(),
+        Obstacle::Paused => format!("run `thalweg link resume {name}`, and try again with --wait"),
+        Obstacle::TopicStopped => "see docs/reference/links.md#when-a-topic-stops, or promote the other topics with --topic".to_owned(),
+        Obstacle::TwoPositions => "choose --source-offsets for a group that was only tried here, and --keep-offsets for one whose application has already moved".to_owned(),
+        Obstacle::SourceUnreadable | Obstacle::Other => "remove the causes, and try again; --wait retries until the mirror has caught up, or --timeout expires".to_owned(),
     }
 }
 
@@ -122,12 +115,13 @@ pub(super) async fn execute(session: &mut Session, args: &PromoteArgs) -> Result
     let response = loop {
         let response = session.client.send(&request).await?;
         let is_unsafe = response.error_code == ErrorCode::PolicyViolation.code();
-        let needs_choice = response.notices.iter().all(|it| it.contains(TWO_POSITIONS));
+        let obstacle = Obstacle::from_code(response.obstacle);
+        let needs_choice = obstacle == Obstacle::TwoPositions;
         if !(is_unsafe && args.wait && !needs_choice && Instant::now() < deadline) {
             let outcome = check_response(&response, "nothing was promoted");
             outcome.map_err(|failure| {
                 if is_unsafe {
-                    failure.fix(remedy(name, &response.notices))
+                    failure.fix(remedy(name, obstacle))
                 } else {
                     failure
                 }
