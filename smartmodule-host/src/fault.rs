@@ -57,22 +57,24 @@ pub enum Cause {
     /// There is no room for another instance; not the module's fault.
     #[error("cannot be started: {0}")]
     NoInstance(String),
+    /// The schema registry is not available at the moment.
+    #[error("cannot be started: waiting for the schema registry: {0}")]
+    NoRegistry(String),
 }
-
-/// Begins the text of a [`Cause::NoInstance`] that the registry has caused.
-const AWAITING_SCHEMA: &str = "waiting for the schema registry";
 
 impl Fault {
     /// Whether the run has to be repeated when the registry is available.
     #[must_use]
     pub fn awaits_schema(&self) -> bool {
-        matches!(&self.cause, Cause::NoInstance(text) if text.starts_with(AWAITING_SCHEMA))
+        matches!(self.cause, Cause::NoRegistry(_))
     }
 }
 
 impl Cause {
-    pub(crate) fn awaiting_schema(reason: &str) -> Self {
-        Self::NoInstance(format!("{AWAITING_SCHEMA}: {reason}"))
+    /// Whether the run can be repeated later, because the module is not at fault.
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        matches!(self, Self::NoInstance(_) | Self::NoRegistry(_))
     }
 
     /// Whether the call hit a resource limit.
@@ -85,7 +87,8 @@ impl Cause {
             | Self::Code(_)
             | Self::Init(_)
             | Self::LookBack(_)
-            | Self::NoInstance(_) => false,
+            | Self::NoInstance(_)
+            | Self::NoRegistry(_) => false,
         }
     }
 }

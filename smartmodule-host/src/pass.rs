@@ -78,6 +78,7 @@ impl<'a> Pass<'_, 'a> {
             step: self.step.to_owned(),
             text,
             is_fault,
+            is_misfit: false,
         };
         self.refused.push((refused, item.clone()));
     }
@@ -181,7 +182,8 @@ impl StepState {
                 }
                 Err(cause) => {
                     self.guest = None;
-                    let is_startup_failure = matches!(cause, Cause::NoInstance(_) | Cause::Init(_));
+                    let is_startup_failure =
+                        cause.is_temporary() || matches!(cause, Cause::Init(_));
                     if is_startup_failure || module.facts().has_look_back {
                         return Err(pass.fault(None, cause));
                     }

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::chain::{Chain, LookBack, Step};
-use crate::fault::{Cause, Fault};
+use crate::fault::Fault;
 use crate::guest::InstanceSpec;
 use crate::host_state::{HostState, StateError};
 use crate::inspect::Kind;
@@ -36,6 +36,8 @@ pub struct Refused {
     pub text: String,
     /// Whether the module faulted instead of returning an error.
     pub is_fault: bool,
+    /// Whether the result of a program, such as that of `jq`, does not fit the record's schema.
+    pub is_misfit: bool,
 }
 
 /// The output of a chain for one batch.
@@ -222,9 +224,7 @@ impl Session {
         let of_steps = std::mem::replace(&mut self.tally, earlier);
         self.tally.add(match &passed {
             // These records are counted when the run is repeated.
-            Err(fault) if matches!(fault.cause, Cause::NoInstance(_)) => {
-                Tally::rejected(0, fault.to_string())
-            }
+            Err(fault) if fault.cause.is_temporary() => Tally::rejected(0, fault.to_string()),
             Err(fault) => Tally::rejected(read, fault.to_string()),
             Ok(_) if is_stopped => Tally::rejected(read, of_steps.last_error.unwrap_or_default()),
             Ok(output) => Tally {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use thalweg_model::Timestamp;
 
 use super::{Native, Operation};
-use crate::schemas::{Decoded, SchemaSource};
+use crate::schemas::SchemaSource;
 use crate::{Chain, ChainOutput, Item, OnRefusal, Session, Step};
 
 impl Native {
@@ -28,8 +28,8 @@ impl Native {
             return None;
         }
         // A program's own errors may be due to the made-up values.
-        let mut reasons = output.refused.into_iter().map(|refused| refused.text);
-        reasons.find(|reason| !is_jq || Decoded::is_misfit(reason))
+        let mut refused = output.refused.into_iter();
+        Some(refused.find(|it| !is_jq || it.is_misfit)?.text)
     }
 
     /// The same `jq` step, in which a made-up record gets past the `select`.

@@ -7,9 +7,6 @@ use super::{Frame, Lookup, NoSchema, Schema, SchemaRef, SchemaSource, no_registr
 use crate::fault::Cause;
 use crate::limits::{SESSION_SCHEMAS_MAX, output_bytes_max};
 
-/// Begins the reason for a record that a step has changed beyond its schema.
-const MISFIT: &str = "the result does not fit";
-
 /// A source, and the schemas that it has found.
 #[derive(Debug, Default)]
 pub(crate) struct SchemaReader {
@@ -65,7 +62,7 @@ impl SchemaReader {
             },
             Err(NoSchema::Unknown(reason)) => Content::Bytes(Some(explain(reason))),
             Err(NoSchema::Unusable(reason)) => Content::Unreadable(explain(reason)),
-            Err(NoSchema::Unavailable(reason)) => return Err(Cause::awaiting_schema(&reason)),
+            Err(NoSchema::Unavailable(reason)) => return Err(Cause::NoRegistry(reason)),
         })
     }
 
@@ -94,14 +91,9 @@ impl Decoded<'_> {
             Ok(Some(data)) if data.len() > bytes_max => {
                 Err(format!("the result exceeds {bytes_max} bytes"))
             }
-            written => {
-                written.map_err(|reason| format!("{MISFIT} {}: {reason}", self.frame.schema))
-            }
+            written => written.map_err(|reason| {
+                format!("the result does not fit {}: {reason}", self.frame.schema)
+            }),
         }
-    }
-
-    /// Whether a record was rejected because its result did not match its schema.
-    pub(crate) fn is_misfit(reason: &str) -> bool {
-        reason.starts_with(MISFIT)
     }
 }

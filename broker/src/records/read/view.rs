@@ -15,7 +15,7 @@ use thalweg_model::batch::{BatchBuilder, BatchOptions, DerivedRecord, NewRecord,
 use thalweg_model::{LeaderEpoch, Offset, Tick, Timestamp};
 use thalweg_replica::{Isolation, Piece, ReadRequest};
 use thalweg_smartmodule_host::schemas::SchemaSource;
-use thalweg_smartmodule_host::{Cause, Chain, Item, OnRefusal, Refused, Session, Tally};
+use thalweg_smartmodule_host::{Chain, Item, OnRefusal, Refused, Session, Tally};
 use tokio::task::spawn_blocking;
 
 use super::{ReadError, Reader};
@@ -329,7 +329,7 @@ impl Source {
             Some(error) => {
                 self.note_error(reader, &error);
                 if let ReadError::Fault(fault) = &error
-                    && !matches!(fault.cause, Cause::NoInstance(_))
+                    && !fault.cause.is_temporary()
                 {
                     self.note_fault(reader, &fault.to_string());
                 }

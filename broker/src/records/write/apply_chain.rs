@@ -97,7 +97,7 @@ pub(super) fn run(
         Ok(result) => result,
         Err(fault) => {
             session.undo();
-            let is_module_fault = !matches!(fault.cause, Cause::NoInstance(_));
+            let is_module_fault = !fault.cause.is_temporary();
             return Transformed {
                 faults: usize::from(is_module_fault),
                 ..refuse(reject_fault(&fault))
@@ -164,7 +164,7 @@ fn reject_record(index: u32, reason: String) -> Rejection {
 fn reject_fault(fault: &Fault) -> Rejection {
     match (&fault.cause, fault.index) {
         // Clients of both protocols try again.
-        _ if fault.awaits_schema() => {
+        (Cause::NoRegistry(_), _) => {
             Rejection::text(ErrorCode::NotEnoughReplicas, fault.to_string())
         }
         // The client tries again.
@@ -284,6 +284,7 @@ mod tests {
             step: "mask-json".to_owned(),
             text: String::new(),
             is_fault: false,
+            is_misfit: false,
         };
         for (value, kept) in [
             (Cow::Owned(b"{}".to_vec()), 0),

@@ -104,6 +104,7 @@ impl Isolated {
             if let Content::Decoded(decoded) = content {
                 let result =
                     self.convert(decoded, Some(output.value.as_deref().unwrap_or_default()));
+                let is_misfit = result.is_ok();
                 match result.and_then(|json| decoded.encode(&json)) {
                     Ok(data) => {
                         output.value = data.map(Cow::Owned).or_else(|| original.value.clone());
@@ -113,6 +114,9 @@ impl Isolated {
                         let last = pass.refused[first_refusal..].last();
                         if last.is_none_or(|(_, record)| record != *original) {
                             pass.refuse(original, reason);
+                            let (refused, _) =
+                                pass.refused.last_mut().expect("it was just refused");
+                            refused.is_misfit = is_misfit;
                         }
                         continue;
                     }
