@@ -231,8 +231,6 @@ fn dispatch(
             });
             Ok(())
         }
-        FrameContent::Answer(..) | FrameContent::Replica(..) => {
-            Err(damaged("expected a request or a notification"))
-        }
+        FrameContent::Answer(..) => Err(damaged("expected a request or a notification")),
     }
 }

@@ -15,7 +15,8 @@ use thalweg_cluster::message::{
     MovedPartition, Names, Nothing, ProducerIds, Question, Refused, Seeking, read,
 };
 use thalweg_cluster::peer::{
-    ClusterName, ConnectionClass, Frame, FrameContent, Hello, Identity, Outgoing, Purpose, Subject,
+    ClusterName, ConnectionClass, FrameContent, Hello, Identity, Incoming, Outgoing, Purpose,
+    ReplicaFrame, Subject,
 };
 use thalweg_model::{BrokerId, LogIndex, PartitionIndex, ReplicaId, Term, TopicPartition, Uuid};
 use thalweg_replica::{PeerMessage, Rest};
@@ -112,13 +113,23 @@ fn add_frames(golden: &mut Golden) {
         term: Term(3),
         last: LogIndex(9),
     });
+    let take = |bytes: &[u8]| {
+        Incoming::take(&mut BytesMut::from(bytes), 1_000)
+            .unwrap()
+            .unwrap()
+    };
+    let mut frame = ReplicaFrame::default();
+    frame.encode(partition, &quiesce);
+    golden.add(&format!("Replica({partition:?}, {quiesce:?})"), &frame.head);
+    let received = take(&frame.head);
+    assert_eq!(
+        received,
+        Incoming::Replica(partition, quiesce, received.bytes())
+    );
+
     let payload = || Bytes::from_static(b"payload");
     let subject = Subject(7);
     for (frame, content) in [
-        (
-            Outgoing::for_replica(partition, &quiesce),
-            FrameContent::Replica(partition, Box::new(quiesce)),
-        ),
         (
             Outgoing::notification(subject, payload()),
             FrameContent::Tell(subject, payload()),
@@ -134,8 +145,10 @@ fn add_frames(golden: &mut Golden) {
         (Outgoing::response(6, None), FrameContent::Answer(6, None)),
     ] {
         let bytes = frame.pieces.concat();
-        let received = Frame::take(&mut BytesMut::from(&bytes[..]), 1_000);
-        assert_eq!(received.unwrap().unwrap().read().as_ref(), Ok(&content));
+        let Incoming::Other(received) = take(&bytes) else {
+            panic!("{content:?} is taken for a replica's message");
+        };
+        assert_eq!(received.read().as_ref(), Ok(&content));
         golden.add(&format!("{content:?}"), &bytes);
     }
 }

@@ -80,16 +80,6 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
-    /// A message for a replica of a partition.
-    #[must_use]
-    pub fn for_replica(partition: TopicPartition, message: &PeerMessage) -> Self {
-        let mut frame = ReplicaFrame::default();
-        let bytes = frame.encode(partition, message);
-        let pieces = std::iter::once(frame.head.into()).chain(frame.body);
-        let pieces = pieces.collect();
-        Self { pieces, bytes }
-    }
-
     /// A message that gets no response.
     #[must_use]
     pub fn notification(subject: Subject, payload: Bytes) -> Self {
@@ -179,11 +169,9 @@ pub struct Frame {
     pub body: Bytes,
 }
 
-/// A decoded frame.
+/// A decoded frame that is not for a replica.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FrameContent {
-    /// A message for a replica.
-    Replica(TopicPartition, Box<PeerMessage>),
     /// A notification.
     Tell(Subject, Bytes),
     /// A request and its correlation id.
@@ -202,10 +190,11 @@ pub enum Incoming {
 }
 
 impl Incoming {
-    /// As [`Frame::take`].
+    /// Takes the first frame from the buffer, or returns how many bytes are missing.
     ///
     /// # Errors
-    /// As [`Frame::take`], or the message for a replica is malformed.
+    /// The frame is damaged or longer than `bytes_max`, so the next one cannot be located, or its
+    /// message for a replica is malformed.
     pub fn take(
         buffer: &mut BytesMut,
         bytes_max: usize,
@@ -294,33 +283,15 @@ impl Extent {
 }
 
 impl Frame {
-    /// Takes the first frame from the buffer, or returns how many bytes are missing.
-    ///
-    /// # Errors
-    /// The frame is damaged or longer than `bytes_max`, so the next one cannot be located.
-    pub fn take(
-        buffer: &mut BytesMut,
-        bytes_max: usize,
-    ) -> Result<Result<Self, usize>, FrameError> {
-        Ok(Extent::of_first(buffer, bytes_max)?.map(|extent| extent.take(buffer)))
-    }
-
     /// Decodes the frame.
     ///
     /// # Errors
-    /// It is malformed.
+    /// It is malformed, or for a replica.
     pub fn read(self) -> Result<FrameContent, FrameError> {
-        let Self {
-            kind,
-            mut head,
-            body,
-        } = self;
+        let Self { kind, mut head, .. } = self;
         let short = |_short| FrameError::Short;
         Ok(match kind {
-            Kind::Replica => {
-                let (partition, message) = PeerMessage::decode(&head, body)?;
-                FrameContent::Replica(partition, Box::new(message))
-            }
+            Kind::Replica => return Err(FrameError::Impossible),
             Kind::Tell => FrameContent::Tell(Subject(head.try_get_u16().map_err(short)?), head),
             Kind::Ask => {
                 let subject = Subject(head.try_get_u16().map_err(short)?);

@@ -9,8 +9,8 @@ use thalweg_cluster::message::{
     Refused, Seeking, read,
 };
 use thalweg_cluster::peer::{
-    ClusterName, ConnectionClass, Frame, FrameContent, Hello, Identity, Incoming, Outgoing,
-    Purpose, Subject,
+    ClusterName, ConnectionClass, FrameContent, Hello, Identity, Incoming, Outgoing, Purpose,
+    ReplicaFrame, Subject,
 };
 use thalweg_model::{BrokerId, Uuid};
 
@@ -216,30 +216,34 @@ fn check(input: &[u8]) {
 }
 
 fn check_frames(bytes: &[u8]) {
-    let (mut buffer, mut copy) = (BytesMut::from(bytes), BytesMut::from(bytes));
-    while let Ok(Ok(frame)) =
-        with_default_limit(bytes, || Frame::take(&mut buffer, FRAME_BYTES_MAX))
+    let mut buffer = BytesMut::from(bytes);
+    let take = |pieces: &[Bytes]| Incoming::take(&mut pieces.concat()[..].into(), usize::MAX);
+    while let Ok(Ok(incoming)) =
+        with_default_limit(bytes, || Incoming::take(&mut buffer, FRAME_BYTES_MAX))
     {
-        let incoming = Incoming::take(&mut copy, FRAME_BYTES_MAX);
-        let content = incoming.and_then(|it| match it.expect("the frame is complete") {
+        let is_equal = match incoming {
             Incoming::Replica(partition, message, _) => {
-                Ok(FrameContent::Replica(partition, Box::new(message)))
+                let mut frame = ReplicaFrame::default();
+                frame.encode(partition, &message);
+                let pieces = Vec::from_iter(std::iter::once(frame.head.into()).chain(frame.body));
+                matches!(take(&pieces), Ok(Ok(Incoming::Replica(to, again, _))) if to == partition && again == message)
             }
-            Incoming::Other(other) => other.read(),
-        });
-        assert_eq!(content, frame.read(), "both ways to read a frame agree");
-        let Ok(received) = content else {
-            return;
+            Incoming::Other(frame) => {
+                let Ok(received) = frame.read() else {
+                    return;
+                };
+                let sent = match received.clone() {
+                    FrameContent::Tell(subject, payload) => {
+                        Outgoing::notification(subject, payload)
+                    }
+                    FrameContent::Ask(subject, id, payload) => {
+                        Outgoing::request(subject, id, payload)
+                    }
+                    FrameContent::Answer(id, response) => Outgoing::response(id, response),
+                };
+                matches!(take(&sent.pieces), Ok(Ok(Incoming::Other(again))) if again.clone().read().as_ref() == Ok(&received))
+            }
         };
-        let again = match received.clone() {
-            FrameContent::Replica(partition, message) => Outgoing::for_replica(partition, &message),
-            FrameContent::Tell(subject, payload) => Outgoing::notification(subject, payload),
-            FrameContent::Ask(subject, id, payload) => Outgoing::request(subject, id, payload),
-            FrameContent::Answer(id, response) => Outgoing::response(id, response),
-        };
-        let mut again = BytesMut::from(&again.pieces.concat()[..]);
-        let again = Frame::take(&mut again, usize::MAX);
-        let again = again.map(|frame| frame.map(Frame::read));
-        assert_eq!(again, Ok(Ok(Ok(received))), "a frame round-trips");
+        assert!(is_equal, "a frame round-trips");
     }
 }
