@@ -22,7 +22,6 @@ mod logging;
 mod memory;
 mod metrics;
 mod net;
-mod old_data;
 mod partition;
 mod peers;
 mod random;

@@ -165,6 +165,11 @@ impl Partitions {
         self.with_shard(|shard| shard.next_to_tier(group, epoch))
     }
 
+    /// All local replicas.
+    pub(crate) fn groups(&self) -> Vec<GroupId> {
+        self.with_shard(|shard| shard.partitions().map(|(id, _)| id).collect())
+    }
+
     /// The partitions that use tiered storage.
     pub(crate) fn tiered(&self) -> BTreeSet<GroupId> {
         self.with_shard(|shard| shard.tiered().collect())

@@ -6,17 +6,16 @@ use thalweg_metadata::MetadataImage;
 use thalweg_metadata::record::Text;
 use thalweg_model::Uuid;
 
-use super::Tiered;
-use crate::old_data;
+use super::{Tiered, old_data};
 
 /// A topic that may have uploaded objects before it was recorded, under an earlier release.
 #[derive(Debug)]
-pub(crate) struct UnrecordedTopic {
-    pub(crate) id: Uuid,
+pub(super) struct UnrecordedTopic {
+    pub(super) id: Uuid,
     /// Its name in the keys of the objects.
-    pub(crate) name: Text,
+    pub(super) name: Text,
     /// Whether its deletion is known to be committed.
-    pub(crate) is_deleted: bool,
+    pub(super) is_deleted: bool,
 }
 
 impl UnrecordedTopic {
@@ -54,9 +53,7 @@ impl Tiered {
     /// Finds the topics that may have objects from before this start. That includes the replicas
     /// that are not configured yet, because only they know the name that a topic had before a repair.
     pub(super) fn find_unrecorded(&self) {
-        let groups: Vec<_> =
-            (self.partitions).with_shard(|shard| shard.partitions().map(|(id, _)| id).collect());
-        let mut topics = Vec::from_iter(self.topics_of(groups, false));
+        let mut topics = Vec::from_iter(self.topics_of(self.partitions.groups(), false));
         topics.dedup_by_key(|topic| topic.id);
         topics.extend(old_data::read(self.config.data()));
         self.unrecorded.borrow_mut().extend(topics);

@@ -9,12 +9,12 @@ use std::{fs, io};
 
 use thalweg_tiering::names;
 
-use crate::tiered::UnrecordedTopic;
+use super::recorded_topics::UnrecordedTopic;
 
 const FOLDER: &str = "tiered-removals";
 
 /// The topics of all notes in a data directory.
-pub(crate) fn read(data: &Path) -> Vec<UnrecordedTopic> {
+pub(super) fn read(data: &Path) -> Vec<UnrecordedTopic> {
     let files = fs::read_dir(data.join(FOLDER)).into_iter().flatten();
     let texts = files.filter_map(|file| fs::read_to_string(file.ok()?.path()).ok());
     texts.filter_map(|text| parse(&text)).collect()
@@ -32,7 +32,7 @@ fn parse(text: &str) -> Option<UnrecordedTopic> {
 }
 
 /// Deletes all notes.
-pub(crate) fn delete(data: &Path) {
+pub(super) fn delete(data: &Path) {
     if let Err(error) = fs::remove_dir_all(data.join(FOLDER))
         && error.kind() != io::ErrorKind::NotFound
     {
