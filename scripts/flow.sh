@@ -68,7 +68,7 @@ case "${1:-}" in
         "$root/scripts/setup.sh" flow-test >&2
         venv=$target/flow-lint
         [ -x "$venv/bin/pytest" ] || { python3 -m venv "$venv" && "$venv/bin/pip" install --quiet 'ruff==0.14.*' 'mypy==1.*' 'pytest==8.*'; }
-        "$venv/bin/ruff" check --quiet --no-cache "$root/flow" "$root/deploy" "$root/python"
+        "$venv/bin/ruff" check --quiet --no-cache "$root/flow" "$root/deploy" "$root/python" "$root/compat-tests/upgrade"
         "$venv/bin/mypy" --strict --ignore-missing-imports --cache-dir "$venv/cache" "$root/python"
         "$venv/bin/mypy" --strict --ignore-missing-imports --cache-dir "$venv/cache" "$root/flow/worker/tests/process/iceberg/peers/lake.py"
         exec "$venv/bin/mypy" --strict --cache-dir "$venv/cache" "$root/flow/udf/src/driver.py" "$root/flow/udf/src/flink/pyflink_driver.py" "$root"/flow/worker/src/commands/templates/*.py

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Upgrades three nodes from the previous release one by one, with TLS and ACLs, while a Java client writes and copies in transactions.
-# No write may fail or be lost. Everything listens on loopback.
+# No write may fail or be lost, and maintenance and the definitions of tables must survive. A node of that release is then refused until it is upgraded.
+# Everything listens on loopback.
 # It builds the old binary unless THALWEG_OLD_BIN is set, and the new one unless THALWEG_BIN is.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -24,7 +25,7 @@ cd "$work"
 
 read -r -a ports < <(python3 -c '
 import socket
-print(*[s.getsockname()[1] for s in [socket.create_server(("127.0.0.1", 0)) for _ in range(6)]])')
+print(*[s.getsockname()[1] for s in [socket.create_server(("127.0.0.1", 0)) for _ in range(8)]])')
 certificate() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj "/CN=$1" -keyout "$1.key" -out "$1.crt" "${@:2}" 2>/dev/null; }
 certificate ca
 for name in node load; do
@@ -40,11 +41,11 @@ start() {
     cat node.tls - >"$1.properties" <<END
 node.id=$1
 log.dirs=data-$1
-listeners=SSL://127.0.0.1:${ports[$1]},CONTROLLER://127.0.0.1:${ports[$1 + 3]}
+listeners=SSL://127.0.0.1:${ports[$1]},CONTROLLER://127.0.0.1:${ports[$1 + 4]}
 listener.security.protocol.map=SSL:SSL,CONTROLLER:SSL
 inter.broker.listener.name=SSL
 controller.listener.names=CONTROLLER
-controller.quorum.voters=0@127.0.0.1:${ports[3]},1@127.0.0.1:${ports[4]},2@127.0.0.1:${ports[5]}
+controller.quorum.voters=0@127.0.0.1:${ports[4]},1@127.0.0.1:${ports[5]},2@127.0.0.1:${ports[6]}
 ssl.client.auth=required
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:CN=node
@@ -63,10 +64,33 @@ await_progress() {
     done
 }
 
+definitions() { python3 "$checkout/compat-tests/upgrade/definitions.py" "${ports[$1]}" "${@:2}"; }
+eventually() {
+    local deadline=$((SECONDS + 60))
+    until "$@"; do
+        [ "$SECONDS" -lt "$deadline" ] || { echo "This does not succeed: $*" >&2; exit 1; }
+        sleep 0.2
+    done
+}
+shows() { grep -qa "$1" <("${@:2}"); }
+tables=()
+# Creates a table with pinned partitions through a node, and checks that every node shows all tables.
+add_table() {
+    local table=table-${#tables[@]} node
+    tables+=("$table")
+    "$new" kafka-topics --create --topic "$table" --replica-assignment 0:1:2,1:2:0 \
+        --bootstrap-server "127.0.0.1:${ports[$1]}" --command-config node.properties >>admin.log 2>&1
+    eventually definitions "$1" "$table"
+    for node in 0 1 2; do
+        for table in "${tables[@]}"; do eventually shows "defined-$table" definitions "$node"; done
+    done
+}
+
 for node in 0 1 2; do start "$node" "$old"; done
 await_health
 for topic in load-in load-out forbidden; do admin topic create "$topic" --partitions 6 --replicas 3; done
 for resource in topic group transactional-id; do admin acl allow User:CN=load all "--$resource" load- --prefix; done
+add_table 0
 await_health
 
 mkfifo input
@@ -76,14 +100,27 @@ load=$!
 exec 3>input
 await_progress
 for node in 0 1 2; do
+    admin cluster maintenance "$node" --wait --timeout 2m
     kill "${nodes[node]}"
     wait "${nodes[node]}"
     await_progress
     start "$node" "$new" 3>&-
     await_health
+    eventually shows '"maintenance"' "$new" cluster balance -o json --command-config node.properties
+    admin cluster maintenance "$node" --undo
+    add_table "$node"
     await_progress
     echo "node $node is upgraded"
 done
 exec 3>&-
 wait "$load"
 tail -n 1 load.log
+
+start 3 "$old"
+eventually grep -q 'it has data format 6' node-3.log
+kill "${nodes[3]}" 2>/dev/null || true
+wait "${nodes[3]}" || true
+start 3 "$new"
+eventually shows "\b${ports[3]}\b" "$new" cluster brokers -o plain --command-config node.properties
+await_health
+echo "a new node has joined after its upgrade"
