@@ -676,7 +676,7 @@ mod tests {
             let values = |row| {
                 columns
                     .iter()
-                    .map(move |it| it.as_ref().map_or(Value::Null, |it| it.value(row)))
+                    .map(move |it| it.as_ref().map_or(Value::Null, |it| value_at(it, row)))
             };
             let found = (0..count).map(|row| Row::insert(values(row).collect()));
             assert_eq!(Vec::from_iter(found), rows, "seed {seed}");
@@ -685,6 +685,19 @@ mod tests {
             in_order > seeds * 10 && errors > seeds,
             "{in_order}, {errors}"
         );
+    }
+
+    fn value_at(column: &flow_model::column::Column, row: usize) -> Value {
+        use flow_model::column::Buffers;
+        match &column.buffers {
+            _ if !column.is_valid[row] => Value::Null,
+            Buffers::Ints(all) => Value::Int(all[row]),
+            Buffers::Doubles(all) => Value::Double(all[row]),
+            Buffers::Texts(offsets, bytes) => Value::string(String::from_utf8_lossy(
+                &bytes[offsets[row] as usize..offsets[row + 1] as usize],
+            )),
+            Buffers::Values(all) => all[row].clone(),
+        }
     }
 
     fn remove_shortcuts(members: &mut Members) {
