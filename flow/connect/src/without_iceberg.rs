@@ -55,7 +55,7 @@ pub fn check_catalog(_: &Options) -> Result<(), String> {
 }
 
 /// Refuses to look up a stored table.
-pub fn declaration(_: &Options) -> Result<Option<String>, String> {
+pub fn declaration(_: &Options) -> Result<Option<String>, flow_sql::LookupError> {
     refuse()
 }
 

@@ -99,6 +99,21 @@ impl Manifest {
     }
 }
 
+impl Lineage {
+    /// Whether the states that an earlier release has described have these windows.
+    pub(crate) fn had_windows(&self, timing: &BTreeSet<String>) -> bool {
+        timing.iter().all(|text| {
+            let (windows, kind) = (
+                text.split(" zone ").next().unwrap_or_default(),
+                text.split(' ').next().unwrap_or_default(),
+            );
+            self.states.iter().any(|it| {
+                it.schema.contains(&format!(" {windows}")) || it.name.contains(&format!("/{kind}("))
+            })
+        })
+    }
+}
+
 impl Change {
     /// Describes the state that an earlier release has left, from its script if that is known.
     pub(crate) fn infer_lineage(

@@ -73,6 +73,27 @@ pub enum Access {
     Write,
 }
 
+/// Why a table cannot be used, whatever the statement does with it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Obstacle {
+    /// Nothing has its name.
+    Missing,
+    /// Its catalog does not respond.
+    Unreachable,
+    /// A right is missing.
+    Denied,
+}
+
+/// Why a [`Catalog`] has no answer, with the message.
+#[derive(Debug)]
+pub struct LookupError(pub Option<Obstacle>, pub String);
+
+impl From<String> for LookupError {
+    fn from(message: String) -> Self {
+        Self(None, message)
+    }
+}
+
 /// The topics of a cluster, and the tables of its jobs. Calls may block.
 pub trait Catalog: Send + Sync {
     /// The `CREATE TABLE` statement of a table, if there is one of this name. `schema` is `topics`
@@ -82,10 +103,10 @@ pub trait Catalog: Send + Sync {
         schema: Option<&str>,
         name: &str,
         access: Access,
-    ) -> Result<Option<String>, String>;
+    ) -> Result<Option<String>, LookupError>;
 
     /// The `CREATE TABLE` statement of the Iceberg table that these options lead to, if it exists.
-    fn iceberg_table(&self, _options: &Options) -> Result<Option<String>, String> {
+    fn iceberg_table(&self, _options: &Options) -> Result<Option<String>, LookupError> {
         Ok(None)
     }
 

@@ -14,9 +14,10 @@ mod session;
 use std::sync::Arc;
 
 pub use catalog::{
-    Access, COLUMN_COMMENT, Catalog, DEFAULT_SCHEMA, DERIVED_KEY, KEY_COLUMN, MARKS_CHANGES,
-    OWNS_TOPIC, REPLACES_TABLE, ROW_PER_RECORD, TYPED_SCHEMA, UNTYPED_FIELDS, column_of_field,
-    declaration, field_of_column, record_columns, view_declaration, watermark_clause,
+    Access, COLUMN_COMMENT, Catalog, DEFAULT_SCHEMA, DERIVED_KEY, KEY_COLUMN, LookupError,
+    MARKS_CHANGES, OWNS_TOPIC, Obstacle, REPLACES_TABLE, ROW_PER_RECORD, TYPED_SCHEMA,
+    UNTYPED_FIELDS, column_of_field, declaration, field_of_column, record_columns,
+    view_declaration, watermark_clause,
 };
 pub use command::{
     Command, DroppedTable, NewColumn, NewColumns, NewJob, NewRows, NewTable, NewView, TableKind,
@@ -43,7 +44,19 @@ pub struct SqlError {
     pub position: Position,
     /// What it is.
     pub message: String,
+    /// Why the statement cannot use a table, if that is the cause.
+    pub obstacle: Option<Obstacle>,
     kind: ErrorKind,
+}
+
+impl SqlError {
+    /// Reports the error of a view's query at the name of that view.
+    fn in_view(self, position: Position, view: &str) -> Self {
+        Self {
+            obstacle: self.obstacle,
+            ..ErrorKind::Other.at(position, format!("{view}: {}", self.message))
+        }
+    }
 }
 
 /// The errors after which the planner tries something else.
@@ -61,6 +74,7 @@ impl ErrorKind {
         SqlError {
             position,
             message: message.into(),
+            obstacle: None,
             kind: self,
         }
     }
@@ -81,6 +95,15 @@ trait At<T> {
 impl<T, E: Into<String>> At<T> for Result<T, E> {
     fn at(self, position: Position) -> Result<T> {
         self.or_else(|message| fail(position, message))
+    }
+}
+
+impl<T> At<T> for Result<T, LookupError> {
+    fn at(self, position: Position) -> Result<T> {
+        self.map_err(|LookupError(obstacle, message)| SqlError {
+            obstacle,
+            ..ErrorKind::Other.at(position, message)
+        })
     }
 }
 

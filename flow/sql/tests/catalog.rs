@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use flow_model::{Changelog, DataType, Options, Zone};
 use flow_plan::{Plan, Table};
-use flow_sql::{Access, Catalog, InCluster, Outcome, Session};
+use flow_sql::{Access, Catalog, InCluster, LookupError, Outcome, Session};
 
 const COLUMNS: &str = "(k INT, v BIGINT, s STRING, ts TIMESTAMP(3), WATERMARK FOR ts AS ts)";
 
@@ -13,7 +13,7 @@ const COLUMNS: &str = "(k INT, v BIGINT, s STRING, ts TIMESTAMP(3), WATERMARK FO
 struct Cluster;
 
 impl Catalog for Cluster {
-    fn table(&self, _: Option<&str>, name: &str, _: Access) -> Result<Option<String>, String> {
+    fn table(&self, _: Option<&str>, name: &str, _: Access) -> Result<Option<String>, LookupError> {
         Ok((name == "t").then(|| format!("CREATE TABLE t {COLUMNS}")))
     }
 

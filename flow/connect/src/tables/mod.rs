@@ -9,7 +9,7 @@ use flow_connector_api::table::{
     Capabilities, Context, Sink, Source, TableConnector, default_location,
 };
 use flow_model::Options;
-use flow_plan::{Plan, Table};
+use flow_plan::{Plan, Position, Table};
 use flow_state::cluster::ClusterConfig;
 use flow_state::{Checkpoints, Result};
 
@@ -103,9 +103,9 @@ pub fn catalog_tables(plan: &Plan) -> usize {
         .count()
 }
 
-/// Refuses a plan whose settings one of its connectors cannot follow. `file` names the script.
-pub fn check_plan(plan: &Plan, file: &str) -> Result<(), String> {
-    TABLES.iter().try_for_each(|it| it.check_plan(plan, file))
+/// Refuses a plan whose settings one of its connectors cannot follow.
+pub fn check_plan(plan: &Plan) -> Result<(), (Position, String)> {
+    TABLES.iter().try_for_each(|it| it.check_plan(plan))
 }
 
 /// Returns the warnings of all connectors about a plan.

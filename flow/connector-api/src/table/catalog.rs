@@ -2,9 +2,6 @@
 
 use flow_model::Options;
 
-/// Part of the error for an undeclared table whose catalog cannot be reached.
-pub const CATALOG_UNREACHABLE: &str = "it is not declared, and its catalog does not respond";
-
 /// Describes a table by its name in its catalog. The text is part of stored keys.
 pub fn catalog_location(options: &Options) -> String {
     let keys = [

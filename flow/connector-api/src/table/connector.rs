@@ -2,7 +2,7 @@
 
 use flow_engine::LookupTable;
 use flow_model::{Changelog, DataType, Options};
-use flow_plan::{Lookup, Plan, Table};
+use flow_plan::{Lookup, Plan, Position, Table};
 use flow_state::cluster::ClusterConfig;
 use flow_state::{Checkpoints, Result};
 
@@ -172,8 +172,8 @@ pub trait TableConnector: Sync {
         false
     }
 
-    /// Refuses a plan whose settings this connector's tables cannot follow. `file` names the script.
-    fn check_plan(&self, _plan: &Plan, _file: &str) -> Result<(), String> {
+    /// Refuses a plan whose settings this connector's tables cannot follow.
+    fn check_plan(&self, _plan: &Plan) -> Result<(), (Position, String)> {
         Ok(())
     }
 

@@ -9,7 +9,7 @@ mod options;
 mod sink;
 mod source;
 
-pub use catalog::{CATALOG_UNREACHABLE, catalog_location, wait};
+pub use catalog::{catalog_location, wait};
 pub use columns::{declare, gather, metadata_columns, physical_columns, spread};
 pub use connector::{Capabilities, ConsoleAccess, Output, TableConnector, default_location};
 pub use context::Context;

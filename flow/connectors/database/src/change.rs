@@ -132,12 +132,10 @@ impl Shape {
         }
     }
 
-    /// Names the table in an error of one of its statements.
+    /// Names the table in an error of one of its statements. The errors for a missing table or
+    /// column name it already.
     pub(crate) fn blame(&self, error: Error) -> Error {
-        let named = |cause: String| match cause.starts_with("table ") {
-            true => cause,
-            false => format!("table {}: {cause}", self.table),
-        };
+        let named = |cause: String| format!("table {}: {cause}", self.table);
         match error {
             Error::Rejected(cause) => Error::Rejected(named(cause)),
             Error::Failed(cause) => Error::Failed(named(cause)),

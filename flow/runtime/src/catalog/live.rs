@@ -7,13 +7,14 @@ use flow_connector_api::table::wait;
 use flow_kafka::table::registry;
 use flow_model::{Options, SOURCE_TYPE};
 use flow_plan::Table;
-use flow_sql::{Access, Catalog, TYPED_SCHEMA};
-use flow_state::Result;
+use flow_sql::{Access, Catalog, LookupError, Obstacle, TYPED_SCHEMA};
 use flow_state::cluster::ClusterConfig;
+use flow_state::secrets::Store;
+use flow_state::{Error, Result};
 use thalweg_client::Client;
 use tokio::sync::OnceCell;
 
-use super::iceberg::{Delegate, iceberg_declaration};
+use super::iceberg::{Delegate, iceberg_declaration, secret_names};
 use super::records::Records;
 use super::sample::{BadRecord, Sample};
 use super::topic::{DELAY_SECONDS, TIMESTAMP, TopicDefinition};
@@ -79,6 +80,9 @@ pub(crate) enum Found {
     View(String),
 }
 
+/// A client, with the topics and the tables that it can read.
+type Listing<'a> = (&'a Arc<Client>, (Vec<String>, Vec<JobTableEntry>));
+
 /// Connects at its first use.
 pub struct LiveCatalog {
     /// The connection settings of the cluster.
@@ -89,9 +93,6 @@ pub struct LiveCatalog {
 }
 
 impl LiveCatalog {
-    /// What it says about each table if the cluster does not respond.
-    pub const UNREACHABLE: &str = "it is not declared, and the cluster's topics cannot be listed";
-
     /// Creates a catalog, which with `rights` has only the tables that they allow.
     pub fn new(cluster: ClusterConfig, rights: Option<Arc<Rights>>) -> Arc<Self> {
         Arc::new(Self {
@@ -116,16 +117,19 @@ impl LiveCatalog {
         &self,
         options: &Options,
         job: Option<&str>,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, LookupError> {
         // That would use the worker's files, network and credentials.
         if self.rights.is_some() {
             return Err(
-                "the console does not look up Iceberg tables; declare the table".to_owned(),
+                "the console does not look up Iceberg tables; declare the table"
+                    .to_owned()
+                    .into(),
             );
         }
+        let lacks = |job| Store::of_process().is_ok_and(|it| it.lacks(secret_names(options), job));
         match (iceberg_declaration(options, job), &self.delegate, job) {
-            (Err(cause), Some(delegate), Some(job)) if flow_state::secrets::is_missing(&cause) => {
-                delegate(options, job, cause)
+            (Err(cause), Some(delegate), Some(job)) if lacks(job) => {
+                Ok(delegate(options, job, cause.1)?)
             }
             (result, ..) => result,
         }
@@ -137,17 +141,21 @@ impl LiveCatalog {
         self.client.get_or_try_init(connect).await
     }
 
+    /// Lists what the cluster has now.
+    pub(crate) fn list(&self) -> Result<Listing<'_>> {
+        let client = wait(self.client())?;
+        Ok((client, wait(readable(client))?))
+    }
+
     /// Looks up a table.
     pub(crate) fn find(
         &self,
+        (client, (topics, mut tables)): Listing<'_>,
         schema: Option<&str>,
         name: &str,
         access: Access,
         sampling: Sampling<'_>,
     ) -> Result<Option<Found>> {
-        let unreachable = |cause| format!("{}: {cause}", Self::UNREACHABLE);
-        let client = wait(self.client()).map_err(unreachable)?;
-        let (topics, mut tables) = wait(readable(client)).map_err(unreachable)?;
         let rights = self.rights.as_deref();
         let is_job = |schema| tables.iter().any(|it| it.job == schema && it.name == name);
         let schema = schema.filter(|it| *it != flow_sql::DEFAULT_SCHEMA || is_job(*it));
@@ -202,9 +210,16 @@ impl LiveCatalog {
         name: &str,
         access: Access,
         inspect: impl FnOnce(&mut Current),
-    ) -> Result<Option<String>, String> {
-        let found = self.find(schema, name, access, Sampling::First);
-        let found = found.map_err(|cause| format!("table `{name}`: {cause}"))?;
+    ) -> Result<Option<String>, LookupError> {
+        let listing = self.list().map_err(|cause| {
+            let message = format!("table `{name}`: it is not declared, and the cluster's topics cannot be listed: {cause}");
+            LookupError(Some(Obstacle::Unreachable), message)
+        })?;
+        let found = self.find(listing, schema, name, access, Sampling::First);
+        let found = found.map_err(|cause| {
+            let obstacle = matches!(cause, Error::Denied(_)).then_some(Obstacle::Denied);
+            LookupError(obstacle, format!("table `{name}`: {cause}"))
+        })?;
         Ok(found.map(|found| match found {
             Found::Table(mut table) => {
                 inspect(&mut table);
@@ -298,7 +313,7 @@ impl Catalog for LiveCatalog {
         schema: Option<&str>,
         name: &str,
         access: Access,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, LookupError> {
         self.declaration(schema, name, access, |table| {
             if let Some(fields) = table.untyped_fields() {
                 table.table.options.set(flow_sql::UNTYPED_FIELDS, fields);
@@ -306,7 +321,7 @@ impl Catalog for LiveCatalog {
         })
     }
 
-    fn iceberg_table(&self, options: &Options) -> Result<Option<String>, String> {
+    fn iceberg_table(&self, options: &Options) -> Result<Option<String>, LookupError> {
         self.iceberg_table_for(options, None)
     }
 
@@ -330,6 +345,6 @@ mod tests {
         };
         let catalog = LiveCatalog::new(ClusterConfig::default(), Some(rights.into()));
         let refusal = catalog.iceberg_table(&Options::default()).unwrap_err();
-        assert!(refusal.starts_with("the console does not"));
+        assert!(refusal.1.starts_with("the console does not"));
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use flow_connect::tables::location_of;
 use flow_model::{Options, SOURCE_TYPE, SourceType};
-use flow_sql::{Access, Catalog, TYPED_SCHEMA, UNTYPED_FIELDS};
+use flow_sql::{Access, Catalog, LookupError, TYPED_SCHEMA, UNTYPED_FIELDS};
 
 use super::{Current, LiveCatalog, iceberg_declaration, lock};
 use crate::state::manifest::Definitions;
@@ -110,11 +110,11 @@ impl PinnedCatalog {
         Definitions::from([(RULES.to_owned(), String::new())])
     }
 
-    fn answer(
+    fn answer<E>(
         &self,
         question: String,
-        ask: impl FnOnce(&LiveCatalog) -> Result<Option<String>, String>,
-    ) -> Result<Option<String>, String> {
+        ask: impl FnOnce(&LiveCatalog) -> Result<Option<String>, E>,
+    ) -> Result<Option<String>, E> {
         let known = lock(&self.used)
             .get(&question)
             .or(self.stored.get(&question))
@@ -157,7 +157,7 @@ impl Catalog for PinnedCatalog {
         schema: Option<&str>,
         name: &str,
         access: Access,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, LookupError> {
         let question = question(schema, name, access);
         // A job that was planned for the records of a topic keeps that meaning.
         let is_of_table =
@@ -194,7 +194,7 @@ impl Catalog for PinnedCatalog {
         Ok(answer)
     }
 
-    fn iceberg_table(&self, options: &Options) -> Result<Option<String>, String> {
+    fn iceberg_table(&self, options: &Options) -> Result<Option<String>, LookupError> {
         match self.asks_iceberg {
             true => iceberg_declaration(options, Some(&self.job)),
             false => self.answer(location_of(options), |live| {
@@ -205,7 +205,7 @@ impl Catalog for PinnedCatalog {
 
     fn registry(&self) -> Result<Option<String>, String> {
         let ask = |live: &LiveCatalog| Ok(Some(live.registry()?.unwrap_or_default()));
-        let url = self.answer(REGISTRY.to_owned(), ask)?;
+        let url = self.answer::<String>(REGISTRY.to_owned(), ask)?;
         Ok(url.filter(|url| !url.is_empty()))
     }
 }

@@ -1,7 +1,5 @@
 //! The reasons why a change may repeat, lose or alter results, and their remedies.
 
-use std::collections::BTreeSet;
-
 use flow_connect::tables::idle_timeout;
 use flow_connector_api::table::Context;
 use flow_kafka::table::is_kafka;
@@ -51,8 +49,9 @@ impl Change {
             }
         }
         let remedy = "Keep the table that it reads: put options into its WITH clause, and add other topics with UNION ALL. --allow-inexact accepts repeated or missing rows";
-        self.plan
-            .settle(&job.name, doubts, job.takeover.allow_inexact, remedy);
+        self.plan.has_other_flag |=
+            self.plan
+                .settle(&job.name, doubts, job.takeover.allow_inexact, remedy);
     }
 
     /// Checks `--rewind` and `--set-watermark`.
@@ -95,7 +94,7 @@ impl Change {
                 it.operator.name()
             )
         });
-        plan.settle(
+        plan.has_other_flag |= plan.settle(
             &job.name,
             doubts.collect(),
             job.takeover.allow_inexact,
@@ -123,7 +122,7 @@ impl Change {
                 doubts.extend(input.doubts.iter().map(|it| format!("{it}, but {savepoint} needs them; with 'properties.auto.offset.reset' = 'earliest' the job skips expired records")));
             }
         }
-        self.plan.settle(
+        self.plan.has_other_flag |= self.plan.settle(
             &job.name,
             doubts,
             job.takeover.allow_inexact,
@@ -193,11 +192,10 @@ impl Change {
                 "`{}` has no log that ends where the job is",
                 plan.sources[*at].table.name
             )
-        } else if stored
-            .timing
-            .as_ref()
-            .map_or_else(|| !self.had_windows(&timing), |it| *it != timing)
-        {
+        } else if stored.timing.as_ref().map_or_else(
+            || !self.stored_lineage().had_windows(&timing),
+            |it| *it != timing,
+        ) {
             "its windows, their time zone or its waits for the watermark have changed".to_owned()
         } else if let Some(at) = read
             .iter()
@@ -215,20 +213,6 @@ impl Change {
         Some(format!(
             "`{name}` is append-only and {cause}, so it may get a result twice or never; a new topic or table gets all results"
         ))
-    }
-
-    /// Whether the states that an earlier release has described have these windows.
-    fn had_windows(&self, timing: &BTreeSet<String>) -> bool {
-        let states = &self.stored_lineage().states;
-        timing.iter().all(|text| {
-            let (windows, kind) = (
-                text.split(" zone ").next().unwrap_or_default(),
-                text.split(' ').next().unwrap_or_default(),
-            );
-            states.iter().any(|it| {
-                it.schema.contains(&format!(" {windows}")) || it.name.contains(&format!("/{kind}("))
-            })
-        })
     }
 
     /// Says how to go on when a replay cannot be exact.

@@ -32,6 +32,9 @@ pub struct ChangePlan {
     /// Those remedies that only need the user's consent.
     #[serde(skip)]
     pub consents: BTreeSet<Consent>,
+    /// Whether `--allow-inexact` or `--reset` is among the remedies.
+    #[serde(skip)]
+    pub has_other_flag: bool,
 }
 
 /// A flag of `deploy` that accepts a loss.

@@ -91,6 +91,7 @@ impl SinkCheck<'_> {
                 NEW_TABLE
             };
             outcome.needs_new_table = true;
+            outcome.has_other_flag |= owns_topic(table);
             let conflict = format!("the {conflict} of `{}`", table.name);
             outcome.refuse(
                 &self.context.job,

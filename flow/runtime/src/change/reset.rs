@@ -354,7 +354,7 @@ impl Reset {
             };
             self.remainder.sources.insert(new_ids[at].clone(), record);
         }
-        self.plan.settle(
+        self.plan.has_other_flag |= self.plan.settle(
             &job.name,
             doubts,
             job.takeover.allow_inexact,

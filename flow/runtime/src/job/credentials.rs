@@ -64,6 +64,11 @@ impl Job {
             .map_err(|error| self.known_secrets().redact_error(error))
     }
 
+    /// Whether this process has no value of a secret of the job. The workers may have one.
+    pub fn lacks_secret(&self) -> bool {
+        secrets::Store::of_process().is_ok_and(|it| it.lacks(self.secret_names(), &self.name))
+    }
+
     /// Returns the secrets that the job refers to, so that messages can hide them.
     pub(crate) fn secrets(&self) -> Result<Secrets> {
         Ok(Secrets::of_job(

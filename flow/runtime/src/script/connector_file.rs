@@ -7,14 +7,14 @@ use flow_connect::{Connector, Direction, iceberg};
 use flow_plan::{Plan, Settings};
 use flow_state::Result;
 
-use super::Script;
+use super::{PlanError, Script};
 use crate::job::{ConnectorJob, Job, legal_name};
 
 impl Script {
     /// Plans the script as a connector file. Returns `None` if it is not one.
-    pub fn plan_connector(&self, name: Option<&str>) -> Result<Option<Job>> {
+    pub fn plan_connector(&self, name: Option<&str>) -> Result<Option<Job>, PlanError> {
         let parsed = Connector::parse(&self.file, &self.text);
-        let Some(file) = parsed.map_err(|error| error.to_string())? else {
+        let Some(file) = parsed.map_err(|error| PlanError::of_file(&[error]))? else {
             return Ok(None);
         };
         if let Direction::Table(section) = &file.direction {

@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use flow_dataflow::{Dataflow, Files, Toolchain};
 use flow_state::Result;
 
-use super::Script;
+use super::{PlanError, Script};
 use crate::job::{Bundle, Job, cache_directory};
 
 /// Top-level keys that tell a dataflow or a package from SQL and from a connector.
@@ -41,13 +41,9 @@ impl Script {
         Path::new(&self.file).parent().unwrap_or(Path::new(""))
     }
 
-    fn parse_dataflow(&self, files: &mut Bundled<'_>) -> Result<Dataflow> {
+    fn parse_dataflow(&self, files: &mut Bundled<'_>) -> Result<Dataflow, PlanError> {
         let text = self.text.replace("\r\n", "\n");
-        Dataflow::parse(&self.file, &text, files).map_err(|errors| {
-            Vec::from_iter(errors.iter().map(ToString::to_string))
-                .join("\n")
-                .into()
-        })
+        Dataflow::parse(&self.file, &text, files).map_err(|errors| PlanError::of_file(&errors))
     }
 
     /// Reads the packages that a dataflow imports. Planning reports what is wrong with them.
@@ -70,7 +66,7 @@ impl Script {
         packages.chain([self.file.clone().into()]).collect()
     }
 
-    pub(super) fn plan_dataflow(&self, name: Option<&str>) -> Result<Job> {
+    pub(super) fn plan_dataflow(&self, name: Option<&str>) -> Result<Job, PlanError> {
         let dataflow = self.parse_dataflow(&mut Bundled(&mut self.bundle.clone(), None))?;
         let name = name.map_or_else(|| crate::job::legal_name(&dataflow.name), str::to_owned);
         let plan = dataflow.plan(&flow_state::names::state_prefix(&name));

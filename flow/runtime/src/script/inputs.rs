@@ -196,7 +196,16 @@ impl Script {
             if trouble.is_none() && stored.contains(ROW_PER_RECORD) {
                 return Ok(None);
             }
-            match live.find(schema, name, Access::Read, Sampling::Again(bad_record)) {
+            let Ok(listing) = live.list() else {
+                return Ok(None);
+            };
+            match live.find(
+                listing,
+                schema,
+                name,
+                Access::Read,
+                Sampling::Again(bad_record),
+            ) {
                 // The name has become ambiguous, which does not concern a job that knows the topic.
                 Err(flow_state::Error::Failed(_) | flow_state::Error::Denied(_)) => Ok(None),
                 Err(error) => Err(error),

@@ -2,6 +2,7 @@
 
 mod connector_file;
 mod dataflow;
+mod error;
 mod inputs;
 mod resolve;
 
@@ -26,6 +27,7 @@ use crate::job::{Bundle, Job, bind_secrets, check_name, legal_name};
 use resolve::RESULT_TABLE;
 use thalweg_text::encoding::{self, NotText};
 
+pub use error::PlanError;
 pub use inputs::Trouble;
 pub use resolve::Purpose;
 
@@ -126,8 +128,7 @@ impl Script {
     /// Plans the script like [`Self::plan`], and looks into the Java and PyFlink functions that it names.
     pub fn plan_for_test(&self, name: Option<&str>, inspection: &Inspection) -> Result<Job> {
         let catalog = PinnedCatalog::new(self.bundle.tables.clone());
-        self.plan_quietly(name, &catalog, None, Some(inspection))
-            .map(|job| self.with_warnings(job))
+        Ok(self.with_warnings(self.plan_quietly(name, &catalog, None, Some(inspection))?))
     }
 
     /// Whether it is neither a dataflow nor a connector file.
@@ -142,7 +143,7 @@ impl Script {
     fn plan_stored(&self, name: Option<&str>) -> Result<Job> {
         let catalog = PinnedCatalog::new(self.bundle.tables.clone());
         let result_table = self.bundle.tables.get(RESULT_TABLE).map(String::as_str);
-        self.plan_quietly(name, &catalog, result_table, None)
+        Ok(self.plan_quietly(name, &catalog, result_table, None)?)
     }
 
     pub(super) fn plan_quietly(
@@ -151,7 +152,7 @@ impl Script {
         catalog: &Arc<PinnedCatalog>,
         result_table: Option<&str>,
         inspection: Option<&Inspection>,
-    ) -> Result<Job> {
+    ) -> Result<Job, PlanError> {
         let file = &self.file;
         if self.is_dataflow() {
             return self.plan_dataflow(name);
@@ -171,13 +172,7 @@ impl Script {
             result_table,
         };
         let plan = flow_sql::plan(&self.text, zone, &BuiltIn, Some(&functions), Some(cluster))
-            .map_err(|errors| {
-                errors
-                    .iter()
-                    .map(|error| format!("{file}:{error}"))
-                    .collect::<Vec<_>>()
-                    .join("\n")
-            })?;
+            .map_err(|errors| PlanError::of_sql(file, &errors))?;
         if plan.sinks.is_empty() {
             return Err(format!("{file}: the script has no INSERT or SELECT statement").into());
         }
@@ -192,9 +187,11 @@ impl Script {
     }
 
     /// Applies the settings of a plan that was made from this script.
-    pub fn job(&self, mut plan: Plan, name: Option<&str>) -> Result<Job> {
+    pub fn job(&self, mut plan: Plan, name: Option<&str>) -> Result<Job, PlanError> {
         let file = &self.file;
-        connectors::check_plan(&plan, file)?;
+        connectors::check_plan(&plan).map_err(|(at, cause)| {
+            PlanError::of_file(&[flow_yaml::Error::new(file, at.line, at.column, cause)])
+        })?;
         job_options::add_to_tables(&mut plan, &self.zone);
         let (mut memory, mut epoch_max) = (None, EPOCH_MAX);
         for (key, value) in &plan.settings.all {

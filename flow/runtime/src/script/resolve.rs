@@ -9,7 +9,7 @@ use flow_state::names::jobs_topic;
 use serde::Deserialize;
 use thalweg_client::{Client, TopicPartition};
 
-use super::Script;
+use super::{PlanError, Script};
 use crate::catalog::{LiveCatalog, PinnedCatalog};
 use crate::job::Job;
 use crate::result_topics;
@@ -67,7 +67,7 @@ impl Script {
         purpose: Purpose,
         inspection: Option<&Inspection>,
         cluster: impl FnOnce() -> Result<Arc<LiveCatalog>>,
-    ) -> Result<Job> {
+    ) -> Result<Job, PlanError> {
         let outline = flow_sql::outline(&self.text);
         let job_name = self.job_name(name, outline.pipeline_name.as_deref());
         let result_table =

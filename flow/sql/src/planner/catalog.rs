@@ -8,7 +8,9 @@ use super::inherited_order::Sorted;
 use super::result_table::Star;
 use super::views::View;
 use crate::ast::{ColumnDefinition, Declared, Like, Name, Object, TableDefinition};
-use crate::{Access, At, DERIVED_KEY, ErrorKind, Outcome, Result, UNTYPED_FIELDS, fail};
+use crate::{
+    Access, At, DERIVED_KEY, ErrorKind, Obstacle, Outcome, Result, SqlError, UNTYPED_FIELDS, fail,
+};
 
 /// What a name in the script's catalog stands for.
 #[derive(Clone)]
@@ -85,8 +87,9 @@ impl Planner<'_> {
         let local = self.local(name).map(|it| Entry::Rows(it.1));
         local
             .or_else(|| self.catalog.get(&path).cloned())
-            .ok_or_else(|| {
-                ErrorKind::Name.at(
+            .ok_or_else(|| SqlError {
+                obstacle: Some(Obstacle::Missing),
+                ..ErrorKind::Name.at(
                     name.position,
                     format!("table or view `{path}` does not exist"),
                 )

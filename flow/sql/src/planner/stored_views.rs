@@ -33,12 +33,7 @@ impl Planner<'_> {
             self.namespaces,
             self.cluster.known_columns,
         ) = names;
-        Some(planned.or_else(|error| {
-            fail(
-                name.position,
-                format!("view `{}`: {}", name.text, error.message),
-            )
-        }))
+        Some(planned.map_err(|it| it.in_view(name.position, &format!("view `{}`", name.text))))
     }
 
     pub(super) fn plan_view(&mut self, name: &Name, text: &str) -> Result<usize> {

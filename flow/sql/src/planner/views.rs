@@ -6,7 +6,7 @@ use super::cluster::Rules;
 use super::inherited_order::Sorted;
 use super::namespace::Namespaces;
 use crate::ast::{Name, Query};
-use crate::{ErrorKind, Result, fail};
+use crate::{ErrorKind, Result};
 
 /// A declared view, with its latest plan.
 #[derive(Clone)]
@@ -88,10 +88,8 @@ impl Planner<'_> {
             }
             Err(error) => {
                 self.catalog.insert(path, entry);
-                fail(
-                    name.position,
-                    format!("view `{}` is no longer valid: {}", name.text, error.message),
-                )
+                let view = format!("view `{}` is no longer valid", name.text);
+                Err(error.in_view(name.position, &view))
             }
         }
     }

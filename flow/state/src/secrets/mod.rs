@@ -13,7 +13,7 @@ use std::sync::OnceLock;
 use flow_model::Options;
 
 pub use place::{Place, Surroundings};
-pub use store::{Store, is_missing};
+pub use store::Store;
 
 /// The variable that names the file of secrets.
 pub const FILE_VARIABLE: &str = "THALWEG_FLOW_SECRETS";

@@ -3,23 +3,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use super::{BOUND_TO, FILE_VARIABLE, file};
+use super::{BOUND_TO, FILE_VARIABLE, file, unbound};
 
 /// Only variables with this prefix are secrets, so that a job cannot read the rest of a worker's
 /// environment.
 const VARIABLE_PREFIX: &str = "THALWEG_SECRET_";
-const NO_VALUE: &str = "has no value: set";
 
 /// The variable that holds a secret. Several names can share one.
 fn variable_of(name: &str) -> String {
     format!("{VARIABLE_PREFIX}{}", name.replace(['-', '.'], "_"))
 }
 
-/// Whether an error says that this process lacks a secret.
-pub fn is_missing(error: &impl ToString) -> bool {
-    error
-        .to_string()
-        .contains(&format!("{NO_VALUE} {VARIABLE_PREFIX}"))
+fn no_value(name: &str) -> String {
+    let file = match file() {
+        Some(_) => "the file of secrets".to_owned(),
+        None => format!("a file that {FILE_VARIABLE} names"),
+    };
+    let variable = variable_of(name);
+    format!("secret '{name}' has no value: set {variable}, or add it to {file}")
 }
 
 /// The content of a file of secrets.
@@ -111,22 +112,32 @@ impl Store {
     pub fn value(&self, name: &str) -> Result<String, String> {
         let value = |section: &Section| section.values.get(name).cloned().flatten();
         let mut own = self.sections.iter().rev().filter(|it| it.patterns == [""]);
-        if let Some(own) = own.find_map(value) {
+        if let Some(own) = own.find_map(value).or_else(|| self.shared_value(name)) {
             return Ok(own);
         }
-        self.shared_value(name).or_else(|missing| {
-            let mut all = BTreeSet::from_iter(self.sections.iter().filter_map(value));
-            match all.len() {
-                0 | 1 => all.pop_first().ok_or(missing),
-                _ => Err(format!(
-                    "secret '{name}' differs between jobs; put the value for the process itself in a section [] of the file of secrets"
-                )),
-            }
-        })
+        let mut all = BTreeSet::from_iter(self.sections.iter().filter_map(value));
+        match all.len() {
+            0 | 1 => all.pop_first().ok_or_else(|| no_value(name)),
+            _ => Err(format!(
+                "secret '{name}' differs between jobs; put the value for the process itself in a section [] of the file of secrets"
+            )),
+        }
     }
 
     /// Returns a secret from the section that matches the job most closely, or else the shared one.
     pub fn value_for(&self, name: &str, job: &str) -> Result<String, String> {
+        self.find_for(name, job)?.ok_or_else(|| no_value(name))
+    }
+
+    /// Whether the first of these secrets that a job cannot get merely has no value in this process.
+    pub fn lacks<'a>(&self, names: impl IntoIterator<Item = &'a str>, job: &str) -> bool {
+        let mut found = names
+            .into_iter()
+            .map(|it| self.find_for(unbound(it, job), job));
+        found.find(|it| !matches!(it, Ok(Some(_)))) == Some(Ok(None))
+    }
+
+    fn find_for(&self, name: &str, job: &str) -> Result<Option<String>, String> {
         self.check_job(name, job)?;
         let entries = self
             .sections
@@ -137,22 +148,14 @@ impl Store {
             (Some((closest, _)), Some((next, _))) if closest == *next => Err(format!(
                 "two sections of the file of secrets give job '{job}' different values of secret '{name}'; remove one"
             )),
-            (Some((_, Some(value))), _) => Ok(value.clone()),
-            _ => self.shared_value(name),
+            (Some((_, Some(value))), _) => Ok(Some(value.clone())),
+            _ => Ok(self.shared_value(name)),
         }
     }
 
-    fn shared_value(&self, name: &str) -> Result<String, String> {
-        let (variable, value) = (variable_of(name), self.shared.get(name).cloned());
-        value
-            .or_else(|| std::env::var(&variable).ok())
-            .ok_or_else(|| {
-                let file = match file() {
-                    Some(_) => "the file of secrets".to_owned(),
-                    None => format!("a file that {FILE_VARIABLE} names"),
-                };
-                format!("secret '{name}' {NO_VALUE} {variable}, or add it to {file}")
-            })
+    fn shared_value(&self, name: &str) -> Option<String> {
+        let value = self.shared.get(name).cloned();
+        value.or_else(|| std::env::var(variable_of(name)).ok())
     }
 
     /// Fails if the secret is limited to other jobs.
@@ -224,6 +227,8 @@ mod tests {
             ("[shop] PW=a [shop,pay] PW=b", Err("different values")),
         ] {
             let store = Store::parse(&lines.replace(' ', "\n")).unwrap();
+            let is_missing = expected == Err("has no value");
+            assert_eq!(store.lacks(["PW"], "shop"), is_missing, "{lines}");
             match (store.value_for("PW", "shop"), expected) {
                 (Err(error), Err(part)) => assert!(error.contains(part), "{lines}: {error}"),
                 (found, _) => assert_eq!(found.ok().as_deref(), expected.ok(), "{lines}"),

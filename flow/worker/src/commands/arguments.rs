@@ -11,7 +11,7 @@ use flow_runtime::handover::TakeoverFlags;
 use flow_runtime::job::{
     ConnectorOptions, Environment, Job, cache_directory, java_program, local_policy,
 };
-use flow_runtime::script::{Purpose, Script};
+use flow_runtime::script::{PlanError, Purpose, Script};
 use flow_state::cluster::ClusterConfig;
 use flow_state::{MemoryBudget, Result, names, secrets};
 use thalweg_client::{Pool, parse_bootstrap};
@@ -60,7 +60,11 @@ pub(super) struct ScriptFile {
 
 impl ScriptFile {
     /// It uses the connection only for tables that the script does not declare. The job cannot run.
-    pub(super) fn plan(&self, connection: &Connection, purpose: Purpose) -> Result<(Script, Job)> {
+    pub(super) fn plan(
+        &self,
+        connection: &Connection,
+        purpose: Purpose,
+    ) -> Result<(Script, Job), PlanError> {
         self.resolve(connection, purpose, true)
     }
 
@@ -69,7 +73,7 @@ impl ScriptFile {
         connection: &Connection,
         purpose: Purpose,
         allows_missing: bool,
-    ) -> Result<(Script, Job)> {
+    ) -> Result<(Script, Job), PlanError> {
         let inspection = inspection(self.policy.clone(), allows_missing);
         let mut script = Script::read(&self.file)?;
         let settings = self.takeover.statements(&script.text)?;

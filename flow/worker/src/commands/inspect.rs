@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use flow_connect::tables::{guarantee, location};
-use flow_connector_api::table::CATALOG_UNREACHABLE;
 use flow_kafka::table as kafka;
-use flow_runtime::catalog::LiveCatalog;
 use flow_runtime::continuation;
 use flow_runtime::handover::assessment::Assessment;
 use flow_runtime::job::{Job, check_name};
@@ -24,17 +22,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) fn check_script(script: &ScriptFile, connection: &Connection) -> Result<()> {
     let errors = match script.plan(connection, Purpose::RUN) {
         Ok((_, job)) => return check(&job),
-        Err(error) => error.to_string(),
+        Err(failure) if failure.is_unverified => failure.error.to_string(),
+        Err(failure) => return Err(failure.error),
     };
-
-    let causes = [LiveCatalog::UNREACHABLE, CATALOG_UNREACHABLE];
-    let is_unreachable = |text: &str| causes.iter().any(|it| text.contains(it));
-    // A view over such a table is missing in turn.
-    let is_unverified = |line: &str| is_unreachable(line) || line.contains(": table or view `");
-    if !is_unreachable(&errors) || !errors.lines().all(is_unverified) {
-        return Err(errors.into());
-    }
-
     for line in errors.lines() {
         print(format_args!("warning: {line}"))?;
     }

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use flow_runtime::change::savepoint::{self, Savepoint};
 use flow_runtime::handover::TakeoverFlags;
-use flow_runtime::job::{check_name, local_policy};
+use flow_runtime::job::{Job, check_name, local_policy};
 use flow_runtime::script::Purpose;
 use flow_state::names::jobs_topic;
-use flow_state::{Result, clock, secrets};
+use flow_state::{Error, Result, clock};
 use indicatif::HumanBytes;
 
 use super::arguments::{Connection, ScriptFile};
@@ -71,11 +71,12 @@ pub(super) async fn execute(command: SavepointCommand, connection: &Connection) 
                     (planned.transpose()?, script)
                 }
             };
+            let lacks_secret = planned.as_ref().is_some_and(Job::lacks_secret);
             let bytes = match (
                 savepoint::take(&savepoint, planned, &home, &|text| tracing::warn!("{text}")),
                 deployed,
             ) {
-                (Err(lack), Some(script)) if secrets::is_missing(&lack) => {
+                (Err(Error::Interrupted(lack)), Some(script)) if lacks_secret => {
                     ask(
                         &home.client,
                         &job,

@@ -10,7 +10,7 @@ use flow_runtime::script::Script;
 use flow_runtime::state::changelog;
 use flow_state::cluster::ClusterConfig;
 use flow_state::names::jobs_topic;
-use flow_state::{Result, clock, secrets};
+use flow_state::{Error, Result, clock};
 
 use super::dependents::{Dependents, check_cycle};
 use super::registry::{DeployedPlan, Deployment, Registry};
@@ -83,7 +83,7 @@ impl Proposal {
 
         let (mut plan, reset) = if reset {
             let reset = match Reset::new(&job, client, cluster).await {
-                Err(lack) if secrets::is_missing(&lack) => {
+                Err(Error::Interrupted(lack)) if job.lacks_secret() => {
                     let work = Work::PlanReset {
                         script: script.clone(),
                         flags: flags.clone(),

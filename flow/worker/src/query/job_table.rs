@@ -260,15 +260,14 @@ fn has_moved_key(chunk: &Fetched, partitions: usize) -> Result<bool> {
 
 /// Adds to the error for a record that cannot be decoded the query that leaves it out.
 pub(super) fn with_way_around(chunk: &Fetched, error: Error) -> Error {
-    let (text, at) = (error.to_string(), &chunk.partition);
-    let rest = text.strip_prefix(&format!("{at}, offset "));
-    match rest.and_then(|it| it.split_once(':')) {
-        Some((offset, _)) => format!(
-            r#"{text}. This reads the other records: SELECT * FROM topics."{}" WHERE NOT (_partition = {} AND _offset = {offset})"#,
-            at.topic, at.partition
-        ).into(),
-        None => error,
-    }
+    let Error::Row(index, text) = error else {
+        return error;
+    };
+    let (at, offset) = (&chunk.partition, chunk.offset + index as i64);
+    format!(
+        r#"{text}. This reads the other records: SELECT * FROM topics."{}" WHERE NOT (_partition = {} AND _offset = {offset})"#,
+        at.topic, at.partition
+    ).into()
 }
 
 /// Returns the rows that a scan needs of a snapshot. A task awaits that snapshot, since a join may stop

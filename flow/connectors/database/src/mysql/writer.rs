@@ -74,11 +74,14 @@ impl TableWriter {
         }
     }
 
-    async fn execute(&mut self, shape: &Shape, mut rows: &[&Change<'_>]) -> Result<()> {
-        let table = self.table(shape).await?;
-        let template = Template::new(shape, &table)?;
+    async fn execute(
+        &mut self,
+        shape: &Shape,
+        template: &Template<'_>,
+        mut rows: &[&Change<'_>],
+    ) -> Result<()> {
         while !rows.is_empty() {
-            let (part, rest) = rows.split_at(self.rows_that_fit(&template, rows)?);
+            let (part, rest) = rows.split_at(self.rows_that_fit(template, rows)?);
             rows = rest;
 
             let (sql, parameters) = (template.sql(part.len()), template.parameters(part)?);
@@ -120,7 +123,12 @@ impl ChangeWriter for TableWriter {
     async fn apply(&mut self, changes: &[Change<'_>]) -> Result<()> {
         for rows in statements(changes) {
             let shape = &rows[0].shape;
-            let executed = self.execute(shape, &rows).await;
+            let table = match self.table(shape).await {
+                Err(error @ Error::Failed(_)) => return Err(shape.blame(error)),
+                table => table?,
+            };
+            let template = Template::new(shape, &table)?;
+            let executed = self.execute(shape, &template, &rows).await;
             executed.map_err(|error| shape.blame(error))?;
         }
         Ok(())
@@ -171,10 +179,8 @@ impl<'a> Template<'a> {
         if shape.action != Action::Move
             && let Some(at) = (0..columns.len()).find(is_repeated)
         {
-            return Err(Error::Rejected(format!(
-                "column {:?} is given twice",
-                columns[at].name
-            )));
+            let cause = format!("column {:?} is given twice", columns[at].name);
+            return Err(shape.blame(Error::Rejected(cause)));
         }
 
         let is_in_key = |name: &String| shape.key.iter().any(|at| columns[*at].name == *name);

@@ -82,14 +82,19 @@ impl TableWriter {
         }
         for rows in statements(changes) {
             let shape = &rows[0].shape;
-            let executed = self.execute(shape, &rows).await;
+            let prepared = self.prepared(shape).await?;
+            let executed = self.execute(shape, &prepared, &rows).await;
             executed.map_err(|error| shape.blame(error))?;
         }
         Ok(())
     }
 
-    async fn execute(&mut self, shape: &Shape, rows: &[&Change<'_>]) -> Result<()> {
-        let prepared = self.prepared(shape).await?;
+    async fn execute(
+        &mut self,
+        shape: &Shape,
+        prepared: &Prepared,
+        rows: &[&Change<'_>],
+    ) -> Result<()> {
         let column = |index: usize| {
             rows.iter()
                 .map(|row| row.values[index].as_deref())
@@ -181,10 +186,8 @@ fn sql(shape: &Shape, table: &Table) -> Result<Prepared> {
     if shape.action != Action::Move
         && let Some(at) = (0..names.len()).find(|at| names[..*at].contains(&names[*at]))
     {
-        return Err(Error::Rejected(format!(
-            "column {} is given twice",
-            names[at]
-        )));
+        let cause = format!("column {} is given twice", names[at]);
+        return Err(shape.blame(Error::Rejected(cause)));
     }
 
     let is_routed = table.has_children

@@ -5,7 +5,7 @@ use flow_connector_api::table::{
 };
 use flow_engine::LookupTable;
 use flow_model::{Changelog, Options};
-use flow_plan::{Lookup, Plan, Table};
+use flow_plan::{Lookup, Plan, Position, Table};
 use flow_state::cluster::ClusterConfig;
 use flow_state::{Checkpoints, Result};
 
@@ -84,7 +84,7 @@ impl TableConnector for LegacyCsvConnector {
         share_files(source, sink)
     }
 
-    fn check_plan(&self, plan: &Plan, file: &str) -> Result<(), String> {
-        check_parallelism(plan, file)
+    fn check_plan(&self, plan: &Plan) -> Result<(), (Position, String)> {
+        check_parallelism(plan)
     }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use flow_connector_api::table::Sink;
 use flow_model::{Changelog, DataType, Row, print_value};
-use flow_plan::{Plan, Table};
+use flow_plan::{Plan, Position, Table};
 use flow_state::epoch::Epoch;
 use flow_state::{Error, Result, allowed_paths};
 
@@ -27,13 +27,13 @@ pub(crate) fn check_sink(table: &Table) -> Result<Changelog, String> {
 }
 
 /// With several tasks, Flink would write a directory with a file for each.
-pub(crate) fn check_parallelism(plan: &Plan, file: &str) -> Result<(), String> {
+pub(crate) fn check_parallelism(plan: &Plan) -> Result<(), (Position, String)> {
     let is_parallel = plan.settings.parallelism.is_some_and(|count| count > 1);
     let mut tables = plan.sinks.iter().map(|sink| &sink.table);
     match tables.find(|table| is_legacy_csv(&table.options)) {
-        Some(Table { position: at, .. }) if is_parallel => Err(format!(
-            "{file}:{}:{}: a table with 'connector.type' cannot be written in parallel; {ADVICE}",
-            at.line, at.column
+        Some(table) if is_parallel => Err((
+            table.position,
+            format!("a table with 'connector.type' cannot be written in parallel; {ADVICE}"),
         )),
         _ => Ok(()),
     }

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use flow_connector_api::table::{CATALOG_UNREACHABLE, CHECKPOINT_INTERVAL, TypedOptions, wait};
+use flow_connector_api::table::{CHECKPOINT_INTERVAL, TypedOptions, wait};
 use flow_model::{Changelog, Options};
 use flow_plan::{Column, Position, Table};
+use flow_sql::{LookupError, Obstacle};
 use iceberg::TableIdent;
 
 use crate::catalog::{Catalog, Config, check_name};
@@ -172,24 +173,26 @@ pub(crate) fn check_sink(table: &Table) -> Result<Changelog, String> {
 }
 
 /// The `CREATE TABLE` statement with the columns of a stored table. It holds no credentials.
-pub fn declaration(options: &Options) -> Result<Option<String>, String> {
+pub fn declaration(options: &Options) -> Result<Option<String>, LookupError> {
     let (ident, config) = (
         ident(options)?,
         Config::from_options(options)?.for_reading(),
     );
+    let unreachable = |cause| {
+        let message = format!(
+            "table `{ident}`: it is not declared, and its catalog does not respond: {cause}"
+        );
+        Err(LookupError(Some(Obstacle::Unreachable), message))
+    };
     let stored = match wait(async { Catalog::new(&config)?.load(&ident).await }) {
         Ok(Some(stored)) => stored,
         // The script may be meant for another machine.
         Ok(None) if let Some(directory) = config.missing_directory() => {
-            return Err(format!(
-                "table `{ident}`: {CATALOG_UNREACHABLE}: the warehouse {directory} does not exist"
-            ));
+            return unreachable(format!("the warehouse {directory} does not exist"));
         }
         Ok(None) => return Ok(None),
-        Err(flow_connector_api::Error::Unavailable(cause)) => {
-            return Err(format!("table `{ident}`: {CATALOG_UNREACHABLE}: {cause}"));
-        }
-        Err(cause) => return Err(format!("table `{ident}`: {cause}")),
+        Err(flow_connector_api::Error::Unavailable(cause)) => return unreachable(cause),
+        Err(cause) => return Err(format!("table `{ident}`: {cause}").into()),
     };
 
     let columns = read::columns(&stored)?;

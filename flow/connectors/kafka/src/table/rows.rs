@@ -3,7 +3,7 @@
 use flow_model::column::Column;
 use flow_model::{Changelog, Need, Row};
 use flow_plan::Table;
-use flow_state::Result;
+use flow_state::{Error, Result};
 use thalweg_client::Fetched;
 use thalweg_model::batch::Record;
 
@@ -73,6 +73,7 @@ impl TableFormat {
     }
 
     /// The rows between the two positions of `fetched`, of the records that `is_wanted` accepts.
+    /// A bad record is an [`Error::Row`], whose index is its distance from the first position.
     pub fn decode(
         &self,
         fetched: &Fetched,
@@ -85,7 +86,8 @@ impl TableFormat {
             entries.retain(|(record, _)| is_wanted(record));
             let decoded = decoder.decode(partition, &entries)?;
             if let Some((offset, cause)) = decoded.rejected.first() {
-                return Err(format!("{partition}, offset {offset}: {cause}").into());
+                let message = format!("{partition}, offset {offset}: {cause}");
+                return Err(Error::Row((offset - fetched.offset) as usize, message));
             }
             rows.extend(decoded.rows);
             Ok(())

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use flow_engine::InputState;
 use flow_model::{Changelog, DataType, Kind, Options, Row, Value, Zone, codec, print_value};
 use flow_plan::{Plan, Table};
-use flow_sql::{Access, Catalog, Connectors, InCluster};
+use flow_sql::{Access, Catalog, Connectors, InCluster, LookupError};
 
 use crate::job::Job;
 
@@ -25,7 +25,7 @@ struct Cluster {
 }
 
 impl Catalog for Cluster {
-    fn table(&self, _: Option<&str>, name: &str, _: Access) -> Result<Option<String>, String> {
+    fn table(&self, _: Option<&str>, name: &str, _: Access) -> Result<Option<String>, LookupError> {
         let Self {
             columns, options, ..
         } = self;

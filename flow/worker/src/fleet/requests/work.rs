@@ -42,7 +42,9 @@ impl Work {
                 json!(ResetRecord::of(reset))
             }
             Self::FindIcebergTable { options } => {
-                iceberg_declaration(&options.into_iter().collect(), Some(job))?.into()
+                iceberg_declaration(&options.into_iter().collect(), Some(job))
+                    .map_err(|it| it.1)?
+                    .into()
             }
         })
     }

@@ -159,7 +159,11 @@ impl Change {
         });
         match is_first {
             Ok(true) => producer.commit().await.map_err(|cause| {
-                format!("the statement has made all its changes or none: {cause}")
+                let message = format!("the statement has made all its changes or none: {cause}");
+                match cause.into() {
+                    Error::Denied(_) => Error::Denied(message),
+                    _ => Error::Failed(message),
+                }
             })?,
             Ok(false) => producer.abort().await?,
             // If this fails too, the transaction times out.

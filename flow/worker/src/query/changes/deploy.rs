@@ -111,7 +111,7 @@ impl Change {
                 computes `{table}` and the views on top of it again. Otherwise create the new query under another name, or use DROP TABLE first").into());
         }
         match proposal.plan.refusal.take() {
-            Some(refusal) if refusal.contains(" --") => {
+            Some(refusal) if proposal.plan.has_other_flag || !proposal.plan.consents.is_empty() => {
                 return Err(format!("{refusal}\nTo pass a flag, save the statement as {name}.sql, and run `{} deploy {name}.sql`", program()).into());
             }
             Some(refusal) => return Err(refusal.into()),

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use flow_plan::Position;
 use flow_runtime::catalog::{LiveCatalog, Rights};
 use flow_runtime::change::{ChangeFlags, Consent, OtherRows};
 use flow_runtime::job::{Job, check_name};
-use flow_runtime::script::{Purpose, Script};
+use flow_runtime::script::{PlanError, Purpose, Script};
 use flow_state::Result;
 use flow_state::cluster::ClusterConfig;
 use flow_state::names::jobs_topic;
@@ -50,21 +51,19 @@ pub(super) async fn script(
         caller,
     )
     .await;
-    checked.map_err(|error| without_file(&error.to_string(), &file))
+    checked.map_err(|failure| without_file(&failure, &file))
 }
 
-/// Errors of scripts are lines of `FILE:LINE:COLUMN: MESSAGE`. The first gives the position.
-fn without_file(text: &str, file: &str) -> Problem {
-    let text = text.replace(&format!("{file}:"), "");
-    let positioned = || {
-        let (position, message) = text.split_once(": ")?;
-        let (line, column) = position.split_once(':')?;
-        Some(Problem {
-            message: message.to_owned(),
-            position: Some((line.parse().ok()?, column.parse().ok()?)),
-        })
+/// Leaves the file out of the message, and the first position, which has a field of its own.
+fn without_file(failure: &PlanError, file: &str) -> Problem {
+    let text = failure.error.to_string().replace(&format!("{file}:"), "");
+    let Some(Position { line, column }) = failure.position else {
+        return problem(text.trim());
     };
-    positioned().unwrap_or_else(|| problem(text.trim()))
+    Problem {
+        message: text.replacen(&format!("{line}:{column}: "), "", 1),
+        position: Some((line, column)),
+    }
 }
 
 async fn check(
@@ -73,7 +72,7 @@ async fn check(
     name: &str,
     options: &Options,
     caller: &mut Caller,
-) -> Result<Event> {
+) -> Result<Event, PlanError> {
     let registry = Registry::new(Arc::clone(catalog.client().await?));
     let deployed: Option<Deployment> = registry.read(jobs_topic()).await?.get(name)?;
     if let Some(deployed) = &deployed {

@@ -308,7 +308,7 @@ impl Interpreter {
         }
         let script = client.script("query", String::new());
         let mut job = script
-            .with_warnings(script.job(plan, Some("query"))?)
+            .with_warnings(script.job(plan, Some("query")).map_err(|it| it.error)?)
             .in_cluster(&client.catalog.cluster);
         job.check_guesses()?;
         job.memory.take_if(|_| is_remote);

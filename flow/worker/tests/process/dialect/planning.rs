@@ -9,7 +9,7 @@ use flow_model::time::DAY_MS;
 use flow_model::{Changelog, DataType, Kind, Options, Row, Value, Zone};
 use flow_plan::{Plan, Table};
 use flow_query::Postgres;
-use flow_sql::{Access, Catalog, Connectors, InCluster};
+use flow_sql::{Access, Catalog, Connectors, InCluster, LookupError};
 
 const HOUR_MS: i64 = 3_600_000;
 pub(super) const UNKNOWN_FUNCTIONS: [(&str, &str); 2] = [
@@ -48,7 +48,7 @@ const ARGUMENTS: &str = "x|s|a|x, x|s, s|s, x|a, x|a, a||s, s, s|x, x, x|a, x, x
 struct Cluster;
 
 impl Catalog for Cluster {
-    fn table(&self, _: Option<&str>, name: &str, _: Access) -> Result<Option<String>, String> {
+    fn table(&self, _: Option<&str>, name: &str, _: Access) -> Result<Option<String>, LookupError> {
         let columns = match name {
             "orders" => {
                 "id INT, who STRING, price DECIMAL(38, 20), quantity INT, fee DECIMAL(8, 2), weight DOUBLE, paid BOOLEAN, made TIMESTAMP_LTZ(6), sent TIMESTAMP_LTZ(6), due DATE, doc STRING, tags ARRAY<STRING>, level STRING"
