@@ -22,12 +22,14 @@ const JARS: [(&str, &str); 5] = [
     ("kafka-metadata-", "common/metadata"),
 ];
 
-/// The messages of kind `data` to extract. The others belong to KRaft.
-const DATA: [&str; 4] = [
-    "ConsumerProtocolAssignment",
-    "ConsumerProtocolSubscription",
-    "ControlRecordTypeSchema",
-    "EndTxnMarker",
+/// The messages of kind `data` to extract. The others belong to KRaft, or to control records.
+const DATA: [&str; 2] = ["ConsumerProtocolAssignment", "ConsumerProtocolSubscription"];
+
+/// How the names of the coordinators' records begin that nothing reads or writes.
+const UNUSED_RECORDS: [&str; 3] = [
+    "ConsumerGroupPartitionMetadata",
+    "ConsumerGroupRegularExpression",
+    "LegacyOffsetCommit",
 ];
 
 /// The KRaft metadata records that an import reads.
@@ -140,11 +142,10 @@ fn read_message(text: &str) -> Result<Option<Message>> {
     let is_wanted = match kind {
         Kind::Data => DATA.contains(&name.as_str()),
         Kind::Metadata => METADATA.contains(&name.as_str()),
-        Kind::Request
-        | Kind::Response
-        | Kind::Header
-        | Kind::CoordinatorKey
-        | Kind::CoordinatorValue => true,
+        Kind::CoordinatorKey | Kind::CoordinatorValue => {
+            !UNUSED_RECORDS.iter().any(|it| name.starts_with(it))
+        }
+        Kind::Request | Kind::Response | Kind::Header => true,
     };
     if versions.is_none() || !is_wanted {
         return Ok(None);

@@ -70,8 +70,6 @@ pub struct TopicConfig {
     pub compression_level: Level,
     /// `delete.retention.ms`: how long tombstones are kept.
     pub delete_retention_ms: u64,
-    /// `file.delete.delay.ms`.
-    pub file_delete_delay_ms: u64,
     /// `flush.messages`, which limits write caching; `None` if it is not set.
     pub flush_messages: Option<u64>,
     /// `flush.ms`: `None` as above.
@@ -164,7 +162,6 @@ impl ConfigLayers<'_> {
             compression,
             compression_level: values.level(compression),
             delete_retention_ms: values.unsigned("delete.retention.ms"),
-            file_delete_delay_ms: values.unsigned("file.delete.delay.ms"),
             flush_messages: values.bounded("flush.messages"),
             flush_ms: values.bounded("flush.ms"),
             index_interval_bytes: values.int("index.interval.bytes"),
