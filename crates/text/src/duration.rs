@@ -5,12 +5,28 @@ use std::time::Duration;
 use jiff::SpanRelativeTo;
 use jiff::fmt::temporal::SpanParser;
 
-/// Parses a duration with units, such as `500ms`, `7 days` or `1h30m`, in the notation of Fluvio's
-/// files. It has at most `i64::MAX` milliseconds.
+/// Parses a duration as Fluvio's files write it, where `1M` is a month. It has at most `i64::MAX`
+/// milliseconds.
 #[must_use]
-pub fn parse(text: &str) -> Option<Duration> {
+pub fn parse_fluvio(text: &str) -> Option<Duration> {
     let duration = humantime::parse_duration(text.trim()).ok();
     duration.filter(|it| i64::try_from(it.as_millis()).is_ok())
+}
+
+/// Parses a duration with units, such as `500ms`, `7 days` or `1h30m`. It refuses `30M`, which may
+/// mean minutes or months, and `1.000d`, whose point may separate thousands.
+#[must_use]
+pub fn parse(text: &str) -> Option<Duration> {
+    let places = |fraction: &str| fraction.bytes().take_while(u8::is_ascii_digit).count();
+    if text.contains('M') || text.split('.').skip(1).any(|it| places(it) == 3) {
+        return None;
+    }
+    // The library knows only the short names of this unit.
+    parse_fluvio(
+        &text
+            .replace("milliseconds", "ms")
+            .replace("millisecond", "ms"),
+    )
 }
 
 /// As [`parse`], for an option in which a bare number counts the `unit`, such as `s`.
@@ -47,6 +63,7 @@ mod tests {
     fn durations_have_units() {
         for (text, ms) in [
             ("500ms", 500),
+            ("500 milliseconds", 500),
             (" 5 s", 5_000),
             ("1.5s", 1_500),
             ("90 minutes", 5_400_000),
@@ -58,6 +75,14 @@ mod tests {
         }
         for wrong in ["", "s", "7", "-1s", "1x", "500us", "99999999999999999s"] {
             assert_eq!(parse_ms(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn only_the_files_of_fluvio_define_ambiguous_durations() {
+        for (text, seconds) in [("1M", 2_630_016), ("1.000d", 86_400)] {
+            assert_eq!(parse(text), None, "{text}");
+            assert_eq!(parse_fluvio(text), Some(Duration::from_secs(seconds)));
         }
     }
 

@@ -19,13 +19,16 @@ pub fn parse(text: &str, units: Units) -> Option<u64> {
     let unit = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
     let number = &text[..text.len() - unit.len()];
     let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    // In `1.000MB` the point may separate thousands. Only Fluvio's files define that it does not.
-    if fraction.len() == 3 && units != Units::Fluvio {
+    let unit_bytes = bytes_in(unit.trim_start(), units)?;
+    // In `1.000MB` the point may separate thousands, and `1.5` has lost its unit. Only Fluvio's
+    // files define what both mean.
+    let is_doubtful = fraction.len() == 3 || (unit_bytes == 1 && number.contains('.'));
+    if is_doubtful && units != Units::Fluvio {
         return None;
     }
     let scaled: u128 = format!("{whole}{fraction}").parse().ok()?;
     let scale = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
-    let bytes = scaled.checked_mul(bytes_in(unit.trim_start(), units)?)? / scale;
+    let bytes = scaled.checked_mul(unit_bytes)? / scale;
     bytes.try_into().ok()
 }
 
@@ -62,6 +65,13 @@ mod tests {
             assert_eq!(ALL.map(|it| parse(text, it)), sizes.map(Some), "{text}");
         }
         assert_eq!(ALL.map(|it| parse("1.000kb", it)), [None, None, Some(1000)]);
+        for text in ["1.5", "1.5b", "1."] {
+            assert_eq!(
+                ALL.map(|it| parse(text, it)),
+                [None, None, Some(1)],
+                "{text}"
+            );
+        }
     }
 
     #[test]

@@ -91,7 +91,7 @@ pub fn parse<T: DeserializeOwned>(file: &str, text: &str) -> Result<T, Error> {
 
 /// Reads a duration such as `250ms`, `10s` or `1h 30m`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    duration::parse(text)
+    duration::parse_fluvio(text)
         .ok_or_else(|| format!("'{text}' is not a duration such as 250ms, 10s, 5m or 1h"))
 }
 

@@ -52,6 +52,9 @@ mod tests {
             ("cleanup.policy", "delete"),
             ("retention.bytes", "many"),
             ("retention.bytes", "1.000MB"),
+            ("retention.bytes", "1.5"),
+            ("retention.ms", "30M"),
+            ("retention.ms", "1.000d"),
         ] {
             assert_eq!(in_unit_of(name, value), None, "{name}={value}");
         }

@@ -49,7 +49,9 @@ impl FromStr for Encoding {
 }
 
 /// The first bytes, the name and the remedy of files whose "lines" would be meaningless records.
-const PACKED: [(&[u8], &str, &str); 3] = [
+const UNSUPPORTED: [(&[u8], &str, &str); 5] = [
+    (b"\xff\xfe\0\0", "UTF-32", "save it as UTF-8"),
+    (b"\0\0\xfe\xff", "UTF-32", "save it as UTF-8"),
     (
         b"\x1f\x8b\x08",
         "compressed by gzip",
@@ -78,7 +80,10 @@ impl Encoding {
         };
         let mut input = BufReader::new(input);
         let head = input.fill_buf()?;
-        match PACKED.iter().find(|(start, ..)| head.starts_with(start)) {
+        match UNSUPPORTED
+            .iter()
+            .find(|(start, ..)| head.starts_with(start))
+        {
             Some((_, kind, fix)) => {
                 Err(InputError::new(format!("the input is not text: it is {kind}")).fix(*fix))
             }
@@ -108,10 +113,11 @@ mod tests {
     }
 
     #[test]
-    fn packed_files_are_named_in_the_error() {
+    fn unsupported_files_are_named_in_the_error() {
         let reason = |bytes: &[u8]| read(bytes, "utf-8").unwrap_err().why;
         assert!(reason(b"\x1f\x8b\x08\0").contains("gzip"));
         assert!(reason(b"PK\x03\x04more").contains("workbook"));
+        assert!(reason(b"\xff\xfe\0\0a\0\0\0").contains("UTF-32"));
         assert_eq!(read(b"PK\x03\x04", "bytes").unwrap(), b"PK\x03\x04");
     }
 }
