@@ -68,7 +68,8 @@ enum State {
     Closed,
 }
 
-/// Iterates over rows, and skips blank ones. Lines end with LF, CR or both.
+/// Iterates over rows, and skips blank ones. Lines end with LF, CR or both. After text that
+/// follows a quote, the rest of the line counts as a row.
 #[derive(Debug)]
 pub struct Reader<R> {
     input: R,

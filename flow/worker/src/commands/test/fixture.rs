@@ -46,24 +46,28 @@ impl Row {
     }
 }
 
-/// Returns the rows that are not blank up to the first mistake, and that mistake.
-fn split(text: &str, delimiter: u8) -> (Vec<Row>, Option<Fault>) {
+/// Returns the rows that are not blank, and the mistakes. It reads on after a mistake, so that one
+/// does not make another delimiter look better.
+fn split(text: &str, delimiter: u8) -> (Vec<Row>, Vec<Fault>) {
     let field = |cell: &csv::Cell| match String::from_utf8_lossy(&cell.text) {
         text if cell.quoted => Some(text.into_owned()),
         text if ["", "NULL", "null", r"\N"].contains(&text.trim()) => None,
         text => Some(text.trim().to_owned()),
     };
-    let mut rows = Vec::new();
+    let is_blank =
+        |cell: &csv::Cell| !cell.quoted && String::from_utf8_lossy(&cell.text).trim().is_empty();
+    let (mut rows, mut faults) = (Vec::new(), Vec::new());
     for row in csv::Reader::new(text.as_bytes(), delimiter, 1, usize::MAX) {
         match row {
+            Ok(row) if row.cells.iter().all(is_blank) => {}
             Ok(row) => rows.push(Row {
                 line: row.line as usize,
                 fields: row.cells.iter().map(field).collect(),
             }),
-            Err(error) => return (rows, Some((error.line as usize, error.cause.to_string()))),
+            Err(error) => faults.push((error.line as usize, error.cause.to_string())),
         }
     }
-    (rows, None)
+    (rows, faults)
 }
 
 impl Fixture {
@@ -133,14 +137,18 @@ impl Fixture {
             let width = wide.peek().map(|it| it.fields.len());
             (wide.count(), width, width.is_none() && *delimiter == b',')
         });
-        let (delimiter, (mut rows, fault)) = best.unwrap_or_default();
-        fault.map_or(Ok(()), Err)?;
+        let (delimiter, (mut rows, faults)) = best.unwrap_or_default();
         // A title above the header has one field, at its start. pandas has no name for its index there.
         let is_indexed = |row: &Row| matches!(row.fields[..], [None, Some(_)]);
         let header = rows
             .iter()
             .position(|it| (it.values().count() > 1 || is_indexed(it)) && !is_remark(it));
         let header = header.filter(|at| rows[*at..].iter().all(is_wide) || is_wide(&rows[0]));
+        // A title may have any quotes.
+        let first_line = header.map_or(0, |at| rows[at].line);
+        if let Some(fault) = faults.into_iter().find(|(line, _)| *line >= first_line) {
+            return Err(fault);
+        }
         let start = header
             .or_else(|| rows.iter().position(|it| !is_remark(it)))
             .unwrap_or(0);
@@ -268,7 +276,8 @@ mod tests {
         Ok(Json::from_iter(fixture.examples(str::to_owned).skip(1)).to_string())
     }
 
-    const SAVED: [&str; 7] = [
+    const SAVED: [&str; 8] = [
+        "\"Sales\" of May\na,n\n\"x, y\",1.5\n\u{a0}\nz,",
         "a,n\n\"x, y\",1.5\nz,",
         "sep=;\na;n\nx, y;1,5\n;\nz;NULL\n",
         "Sales,,\n\n a , n,\n \"x, y\" , 1.5,\na,n,\nz,\\N,\n",
@@ -310,6 +319,8 @@ mod tests {
         for (text, start) in [
             ("a,n\n\nx,1,2\n", "f:3: the row has 3"),
             ("a,n\nx,1\n\"y,2\nz,3\n", "f:3: a quote"),
+            ("id,t\n1,\"5\" pipe\n2,a;b\n3,c;d\n", "f:2: a closing quote"),
+            ("\"n\"x\n1\n", "f:1: a closing quote"),
             ("n\n1\n\n3\n", "f:3: an empty line"),
             ("a,a\n", "f:1: the header"),
             ("{}\n\n7", "f:3: expected an object"),
