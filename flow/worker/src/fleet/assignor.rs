@@ -59,9 +59,18 @@ struct Member {
     owned: Names,
     copies: Copies,
     keeps_standbys: bool,
+    /// The releases up to 0.6.0 leave it out.
+    #[serde(default)]
+    is_current: bool,
 }
 
 impl Member {
+    /// A worker of an earlier release may be too old for the pool's jobs. Only one that has shown
+    /// that it can run or follow them gets any.
+    fn is_eligible(&self) -> bool {
+        self.is_current || !self.owned.is_empty() || !self.copies.is_empty()
+    }
+
     fn warmth(&self, job: &str) -> Option<Warmth> {
         self.copies.get(job).copied()
     }
@@ -96,15 +105,23 @@ impl GroupProtocol for Assignor {
             owned: assignment.map(Assignment::decode).unwrap_or_default().jobs,
             copies: self.copies.borrow().clone(),
             keeps_standbys: self.keeps_standbys,
+            is_current: true,
         })
         .into()
     }
 
     fn assign(&self, members: &BTreeMap<String, Bytes>) -> BTreeMap<String, Bytes> {
-        let parsed: Vec<Member> = members
-            .values()
-            .map(|metadata| serde_json::from_slice(metadata).unwrap_or_default())
-            .collect();
+        let (mut ids, mut parsed, mut assigned) = (Vec::new(), Vec::new(), BTreeMap::new());
+        for (id, metadata) in members {
+            let member: Member = serde_json::from_slice(metadata).unwrap_or_default();
+            if member.is_eligible() {
+                ids.push(id.clone());
+                parsed.push(member);
+            } else {
+                tracing::warn!("worker {id} has an earlier release, and gets no jobs; upgrade it");
+                assigned.insert(id.clone(), to_json(&Assignment::default()).into());
+            }
+        }
         let newest = parsed
             .iter()
             .map(|member| &member.runnable)
@@ -114,7 +131,8 @@ impl GroupProtocol for Assignor {
 
         let shares = divide(&newest.jobs, &parsed);
         let encoded = shares.iter().map(|share| to_json(share).into());
-        members.keys().cloned().zip(encoded).collect()
+        assigned.extend(ids.into_iter().zip(encoded));
+        assigned
     }
 }
 
@@ -312,5 +330,23 @@ mod tests {
             assignments["new"],
             r#"{"jobs":["b"],"followed":{"a":"standby"}}"#
         );
+    }
+
+    #[test]
+    fn an_earlier_release_that_joins_gets_no_jobs_until_it_is_upgraded() {
+        let jobs = Names::from(["a", "b", "c", "d"].map(str::to_owned));
+        let assignor = Assignor {
+            runnable: watch::channel(Runnable { offset: 4, jobs }).1,
+            copies: watch::channel(Copies::new()).1,
+            keeps_standbys: true,
+        };
+        let share_of = |metadata: Bytes| {
+            let members = [("first", assignor.metadata(None)), ("second", metadata)];
+            let assigned = assignor.assign(&members.map(|(id, it)| (id.to_owned(), it)).into());
+            Assignment::decode(&assigned["second"])
+        };
+        let earlier = r#"{"runnable":{"offset":4,"jobs":["a","b","c","d"]},"owned":[],"copies":{},"keeps_standbys":true}"#;
+        assert_eq!(share_of(earlier.into()), Assignment::default());
+        assert_eq!(share_of(assignor.metadata(None)).jobs.len(), 2);
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps a worker out of a pool in which a worker older than 0.6.0 runs jobs.
 //!
 //! The group does not show a member's release, but its reports do: only since 0.6.0 do they list a
-//! job's inputs. An old worker that comes later refuses the format of the jobs that this one has run.
+//! job's inputs. An old worker that comes later gets no jobs from the assignor.
 
 use flow_state::names::status_topic;
 use flow_state::{Error, Result};
