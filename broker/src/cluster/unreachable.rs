@@ -18,6 +18,8 @@ impl Cluster {
         let error = self.peers.last_error(node).unwrap_or_default();
         if self.peers.is_up(node) {
             Some("it is connected, but sends no heartbeats".to_owned())
+        } else if self.peers.failing_handshake(node).is_some() && self.peers.is_too_old(node) {
+            Some(error)
         } else if self.peers.failing_handshake(node).is_some() {
             Some(format!(
                 "it accepts connections, but the handshake fails ({error}). Check the \

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use thalweg_cluster::peer::{self, Hello, Purpose};
+use thalweg_model::BrokerId;
 use tokio::time::timeout;
 
 use super::hello::HelloError;
@@ -17,12 +18,22 @@ use crate::limits::{PEER_DIAL_TIME_MAX, PEER_HELLO_TIME_MAX};
 const AMBIGUOUS_VERSION: u32 = 1;
 
 impl Peers {
+    /// Whether the last process of a node that this one has reached was refused for its release.
+    pub(crate) fn is_too_old(&self, node: BrokerId) -> bool {
+        self.too_old.borrow().contains_key(&node)
+    }
+
     /// Checks the release of a node that this one has dialled, at the end of the handshake.
     pub(super) async fn check_responder(
         &self,
         hello: &Hello,
         stream: &mut Box<dyn ByteStream>,
     ) -> Result<(), HelloError> {
+        let (node, incarnation) = (hello.identity.node, hello.identity.incarnation);
+        // Another process of that node may have another release.
+        self.too_old
+            .borrow_mut()
+            .retain(|id, old| *id != node || *old == incarnation);
         if hello.version > AMBIGUOUS_VERSION {
             return Ok(());
         }
@@ -35,7 +46,6 @@ impl Peers {
             return Ok(());
         }
 
-        let (node, incarnation) = (hello.identity.node, hello.identity.incarnation);
         self.too_old.borrow_mut().insert(node, incarnation);
         let connected = self.connected.borrow();
         if let Some(process) = connected

@@ -516,6 +516,7 @@ fn release_0_5_0_is_refused_in_both_directions_until_it_is_upgraded() {
         wait_until("it is refused", || reason().contains(TOO_OLD)).await;
         let request = (one.peers).request_at(&old.address, ECHO, Bytes::new(), TIMEOUT);
         assert!(request.await.unwrap_err().to_string().contains(TOO_OLD));
+        assert!(one.peers.is_too_old(BrokerId(3)));
         assert_eq!(*one.events.borrow(), []);
         assert_eq!(*old.requests.borrow(), [subjects::LEADERSHIPS_OF].into());
 
@@ -523,6 +524,7 @@ fn release_0_5_0_is_refused_in_both_directions_until_it_is_upgraded() {
         previous.make_known_to(&one);
         previous.dial(&one).await.unwrap();
         wait_until("the link is up", || one.peers.is_up(BrokerId(3))).await;
+        assert!(!one.peers.is_too_old(BrokerId(3)));
         assert_eq!(one.request(3, ECHO, Bytes::new()).await, Ok(Bytes::new()));
     });
 }
