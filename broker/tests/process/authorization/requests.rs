@@ -218,6 +218,8 @@ fn records(matrix: &mut Matrix) {
         ProduceRequest { acks = -1, topic_data[name = s("t"), topic_id = id, partition_data[records = records]] }
             needs [topic(Write, "t")];
         FetchRequest { topics[topic = s("t"), topic_id = id, partitions[]] } needs [topic(Read, "t")];
+        FetchRequest { only_removals = true, topics[topic = s("t"), topic_id = id, partitions[]] }
+            needs [topic(Describe, "t")] in (12..=i16::MAX);
         ListOffsetsRequest { replica_id = -1, topics[name = s("t"), partitions[]] } needs [topic(Describe, "t")];
         DeleteRecordsRequest { topics[name = s("t"), partitions[]] } needs [topic(Delete, "t")];
         OffsetForLeaderEpochRequest { topics[topic = s("t"), partitions[]] } needs [topic(Describe, "t")];

@@ -249,6 +249,12 @@ impl Pass {
 
     fn advance(&mut self, fetch: &Fetch) -> Result<(), Interruption> {
         let Fetch { kafka, limits, .. } = fetch;
+        // Removals are offsets, like those of ListOffsets. A source that may only write asks for them.
+        let operation = if limits.only_removals {
+            Operation::Describe
+        } else {
+            Operation::Read
+        };
         // A topic's partitions are adjacent, so they share one ACL check.
         let mut last_checked: Option<(&TopicKey, bool)> = None;
         for (count, requested) in (1_usize..).zip(&fetch.requested[self.found.len()..]) {
@@ -259,9 +265,7 @@ impl Pass {
             let is_allowed = match (&limits.rights, last_checked) {
                 (None, _) => true,
                 (Some(_), Some((last, is_allowed))) if last == topic => is_allowed,
-                (Some(rights), _) => {
-                    rights.topic_by_name_or_id(Operation::Read, &topic.name, topic.id)
-                }
+                (Some(rights), _) => rights.topic_by_name_or_id(operation, &topic.name, topic.id),
             };
             last_checked = Some((topic, is_allowed));
             if !is_allowed {
