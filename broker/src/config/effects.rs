@@ -1,6 +1,8 @@
 //! Lists which of Kafka's settings have an effect in Thalweg.
 
-use thalweg_metadata::config::topic_keys;
+use thalweg_metadata::config::{broker_keys, topic_keys};
+
+use super::BrokerConfig;
 
 /// Settings of the broker that have an effect, beside those that are the defaults of topics.
 const EFFECTIVE: &[&str] = &[
@@ -157,6 +159,17 @@ pub(super) fn has_effect(key: &str) -> bool {
     EFFECTIVE.contains(&key) || is_topic_default(key)
 }
 
+impl BrokerConfig {
+    /// Whether a setting of brokers, or a config of topics, has an effect. Only Kafka's can lack one.
+    pub(crate) fn has_effect(key: &str, is_of_topic: bool) -> bool {
+        if is_of_topic {
+            !UNUSED_TOPIC_KEYS.contains(&key)
+        } else {
+            has_effect(key) || broker_keys().get(key).is_none()
+        }
+    }
+}
+
 fn is_topic_default(key: &str) -> bool {
     let topics = topic_keys().iter();
     let mut used = topics.filter(|topic| !UNUSED_TOPIC_KEYS.contains(&topic.name));
@@ -165,8 +178,6 @@ fn is_topic_default(key: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use thalweg_metadata::config::broker_keys;
-
     use super::*;
 
     #[test]

@@ -64,6 +64,8 @@ struct Bridge {
     access: Option<Authorizer>,
     anonymous_access_advice: Option<&'static str>,
     has_audit: bool,
+    /// The names of the PLAIN users of all listeners.
+    plain_users: Vec<String>,
     /// `thalweg.memory.bytes`.
     memory_bytes: Option<u64>,
     images: watch::Receiver<Images>,
@@ -110,6 +112,14 @@ impl Node for Bridge {
         let (sender, is_live) = oneshot::channel();
         drop(self.jobs.send(Job::IsLive(BrokerId(node), sender)));
         Box::pin(async { is_live.await.unwrap_or(false) })
+    }
+
+    fn has_effect(&self, name: &str, is_of_topic: bool) -> bool {
+        BrokerConfig::has_effect(name, is_of_topic)
+    }
+
+    fn has_plain_user(&self, name: &str) -> bool {
+        self.plain_users.iter().any(|known| known == name)
     }
 
     fn memory_bytes(&self) -> usize {
@@ -260,6 +270,11 @@ pub(super) fn start(
         memory_bytes: config.resources().memory_bytes,
         anonymous_access_advice: anonymous_access_advice(config),
         has_audit: services.telemetry.audit.is_some(),
+        plain_users: Accounts::new(
+            (config.listeners().iter()).filter_map(|it| config.listener_security(&it.bound.name)),
+            true,
+        )
+        .plain_users(),
         images,
         jobs,
     };

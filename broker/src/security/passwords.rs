@@ -44,6 +44,12 @@ impl<'a> Accounts<'a> {
         }
     }
 
+    /// The names of the PLAIN users that count.
+    pub(crate) fn plain_users(&self) -> Vec<String> {
+        let names = self.usable.iter().flat_map(|sasl| sasl.plain.keys());
+        names.cloned().collect()
+    }
+
     /// SCRAM users belong to the cluster. They are refused if SCRAM is offered only together with a
     /// certificate.
     fn accepts_scram(&self) -> bool {

@@ -86,8 +86,46 @@ impl From<ClientError> for ApiError {
         } else {
             500
         };
-        Self::new(status, error.to_string())
+        Self::new(status, explained(error).to_string())
     }
+}
+
+/// Puts the cause and the remedy into words where the broker has sent only a code.
+fn explained(mut error: ClientError) -> ClientError {
+    use ErrorCode as E;
+    if let ClientError::Kafka { code, message, .. } = &mut error
+        && message.as_ref().is_none_or(String::is_empty)
+    {
+        #[expect(clippy::wildcard_enum_match_arm, reason = "the others are rare here")]
+        let text = match code {
+            E::NonEmptyGroup | E::UnknownMemberId | E::GroupSubscribedToTopic => {
+                "the group has active members: stop its consumers first"
+            }
+            E::GroupIdNotFound => "the group does not exist",
+            E::UnknownTopicOrPartition | E::UnknownTopicId => "it does not exist",
+            E::TopicAuthorizationFailed => "you are not authorized: this needs an ACL on the topic",
+            E::GroupAuthorizationFailed => "you are not authorized: this needs an ACL on the group",
+            E::ClusterAuthorizationFailed => {
+                "you are not authorized: this needs an ACL on the cluster"
+            }
+            E::TopicDeletionDisabled => "the brokers have delete.topic.enable=false",
+            E::MessageTooLarge | E::RecordListTooLarge => {
+                "the records exceed the topic's max.message.bytes"
+            }
+            E::NotEnoughReplicas | E::NotEnoughReplicasAfterAppend => {
+                "fewer replicas than min.insync.replicas are in sync: start the missing brokers"
+            }
+            E::LeaderNotAvailable | E::NotLeaderOrFollower => {
+                "the partition has no leader: start its brokers, or try again"
+            }
+            E::CoordinatorNotAvailable | E::NotCoordinator | E::CoordinatorLoadInProgress => {
+                "the group has no coordinator: start the missing brokers, or try again"
+            }
+            _ => return error,
+        };
+        *message = Some(text.to_owned());
+    }
+    error
 }
 
 impl From<FetchError> for ApiError {

@@ -41,6 +41,9 @@ pub(crate) const SCHEMA_WORKERS: usize = 2;
 pub(crate) const ENCODED_BYTES_MAX: usize = 32 << 20;
 pub(crate) const ENCODING_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// Schemas and Protobuf messages that the decoded records of a request may name. Each is compiled.
+pub(crate) const ORIGINS_MAX: usize = 200;
+
 /// How long a request body may take to arrive, and a Kafka request to complete.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -22,6 +22,10 @@ pub trait Node: Send + Sync {
     fn is_live(&self, node: i32) -> BoxFuture<'static, bool>;
     /// A topic's `min.insync.replicas`.
     fn min_in_sync(&self, image: &MetadataImage, topic: &str) -> usize;
+    /// Whether Thalweg uses a setting of brokers, or a config of topics. It accepts all of Kafka's.
+    fn has_effect(&self, name: &str, is_of_topic: bool) -> bool;
+    /// Whether a listener's settings have a PLAIN user of this name.
+    fn has_plain_user(&self, name: &str) -> bool;
     /// The memory that the process may use now. The budgets of the API are shares of it.
     fn memory_bytes(&self) -> usize;
     /// A Kafka connection to a broker, or to this one, that is authenticated as the caller.

@@ -33,6 +33,7 @@ mod portable_security;
 mod produce_frame;
 mod producer;
 pub mod providers;
+pub mod quantity;
 mod registry;
 mod registry_call;
 mod retry;

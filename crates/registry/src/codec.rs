@@ -92,6 +92,14 @@ impl Codec {
         Ok(())
     }
 
+    /// The full name of the Protobuf message in a key or a value, unless it is the schema's first.
+    pub fn other_message(&self, framed: &Framed<'_>) -> Option<String> {
+        match &*self.parsed {
+            Parsed::Protobuf(it) => it.other_message(&framed.payload.concat()),
+            Parsed::Avro(_) | Parsed::Json(_) => None,
+        }
+    }
+
     /// The names that the record name strategies use; for Protobuf, each with the indexes of its
     /// message.
     pub fn record_names(&self) -> Vec<(Option<Vec<usize>>, String)> {

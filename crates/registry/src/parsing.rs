@@ -177,12 +177,6 @@ impl Registry {
         self.if_protobuf(version, Protobuf::serialized)
     }
 
-    /// The text for `format=compiled`, from which the console decodes Protobuf, and other schemas
-    /// as they are.
-    pub fn compiled(&self, version: &Version) -> Result<String> {
-        self.if_protobuf(version, |parsed| Ok(parsed.compiled()))
-    }
-
     fn if_protobuf(
         &self,
         Version {

@@ -45,6 +45,7 @@ pub use output::{Format, Printer, row_text};
 pub use predicate::Predicate;
 pub use row_filter::RowFilter;
 pub use server::{Protocol, serve};
+pub use text::{TextKind, text_kind};
 pub use {
     columns::Chunk,
     dialect::scales::without_padding,

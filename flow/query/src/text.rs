@@ -12,6 +12,33 @@ const OPTIONS: FormatOptions<'static> = FormatOptions::new()
     .with_timestamp_format(Some("%Y-%m-%d %H:%M:%S%.f"))
     .with_timestamp_tz_format(Some("%Y-%m-%d %H:%M:%S%.f%:z"));
 
+/// What the text of a value stands for.
+#[derive(Clone, Copy, Debug)]
+pub enum TextKind {
+    /// A number, `NaN` or an infinity.
+    Number,
+    /// A boolean, a nested value or a JSON document, which JSON output has without quotes.
+    Json,
+    /// A length of time.
+    Interval,
+    /// Anything else.
+    Other,
+}
+
+/// Says how to read the text of this type's values.
+#[must_use]
+pub fn text_kind(data_type: &DataType) -> TextKind {
+    match (data_type, TextType::of(data_type)) {
+        _ if *data_type == UNCONSTRAINED || data_type.is_numeric() => TextKind::Number,
+        (_, Some(TextType::Json | TextType::Jsonb))
+        | (DataType::Boolean | DataType::List(_) | DataType::Struct(_) | DataType::Map(..), None) => {
+            TextKind::Json
+        }
+        (DataType::Interval(_) | DataType::Duration(_), _) => TextKind::Interval,
+        _ => TextKind::Other,
+    }
+}
+
 pub(crate) fn is_null(array: &dyn Array, row: usize) -> bool {
     array.is_null(row) || array.data_type().is_null()
 }

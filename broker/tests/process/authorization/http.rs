@@ -40,7 +40,14 @@ const ROWS: &[Row] = &[
         &[topic(Read, "topic")],
     ),
     ("GET /api/v1/openapi.json", "", &[]),
+    (
+        "GET /api/v1/topics/{topic}/offsets",
+        "",
+        &[topic(Describe, "topic")],
+    ),
+    ("GET /api/v1/users/{user}", "", &[cluster(Describe)]),
     ("GET /api/v1/session", "", &[]),
+    ("GET /api/v1/sight", "", &[]),
     // These show only what the caller may describe: see
     // `lists_show_only_what_the_caller_may_describe`.
     ("GET /api/v1/cluster", "", &[]),

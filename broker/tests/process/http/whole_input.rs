@@ -229,6 +229,41 @@ fn an_export_with_a_schema_header_and_a_malformed_value_is_restored() {
 }
 
 #[test]
+fn a_decoded_read_is_posted_again_with_its_own_schemas_and_messages() {
+    let (broker, _data) = single_node();
+    let proto = "syntax = \"proto3\"; message A { int32 a = 1; } message B { string b = 1; }";
+    for (subject, body) in [
+        ("text", json!({"schema": r#"["null","string"]"#})),
+        ("choice", json!({"schema": r#"["int","double","bytes"]"#})),
+        ("two", json!({"schemaType": "PROTOBUF", "schema": proto})),
+    ] {
+        let request = format!("POST /subjects/{subject}/versions");
+        send(&broker, &request, &body.to_string(), &[]).ok();
+    }
+    for (query, value) in [
+        ("?value_schema=text", "null"),
+        ("?value_schema=text", r#""null""#),
+        ("?value_schema=choice", r#"{"double":5}"#),
+        ("?value_schema=choice", r#"{"bytes":"abc"}"#),
+        ("?value_schema=two&value_message=B", r#"{"b":"x"}"#),
+        ("", "\0\0\0\0\tunknown"),
+    ] {
+        post(&broker, "t", query, &json!({"value": value}).to_string()).ok();
+    }
+
+    let read = |path: &str| get(&broker, &format!("/api/v1/topics/{path}")).ok()["records"].take();
+    let decoded = read("t/records?decode=both");
+    assert_eq!(decoded[2]["value_json"], r#"{"double":5.0}"#);
+    assert_eq!(decoded[4]["value_format"], "Protobuf B 3");
+    assert!(decoded[5]["value_error"].is_string(), "{decoded}");
+    assert_eq!(read("t/records?decode=value&search=double")[0]["offset"], 2);
+
+    post(&broker, "copy", "?create=false", &decoded.to_string()).assert(404, "does not exist");
+    post(&broker, "copy", "", &decoded.to_string()).ok();
+    assert_eq!(read("copy/records"), read("t/records"));
+}
+
+#[test]
 fn a_registry_that_cannot_be_asked_is_named_in_a_warning() {
     let (broker, _data) = single_node();
     let (right, wrong) = (url(&broker, ""), url(&broker, "/wrong"));

@@ -50,6 +50,8 @@ const SORTABLE: &[&str] = &[
 pub(super) struct Scope {
     /// Only the ACLs that apply to this topic: by its name, a prefix or `*`.
     topic: Option<String>,
+    /// Only the ACLs that apply to this principal: by its name, or as `User:*`.
+    principal: Option<String>,
 }
 
 fn parse_enum<T: Copy>(
@@ -120,7 +122,7 @@ impl Acl {
 pub(super) async fn list(
     caller: Caller,
     Query(paging): Query<Paging>,
-    Query(Scope { topic }): Query<Scope>,
+    Query(Scope { topic, principal }): Query<Scope>,
 ) -> ApiResult<Json<Listing<Acl>>> {
     let response = caller.client().send(&thalweg_client::all_acls()).await?;
     check_text(
@@ -153,6 +155,7 @@ pub(super) async fn list(
     acls.retain(|it| {
         (paging.matches_search(&it.principal) || paging.matches_search(&it.resource_name))
             && topic.as_ref().is_none_or(|topic| it.applies_to(topic))
+            && (principal.as_deref()).is_none_or(|name| [name, "User:*"].contains(&&*it.principal))
     });
     acls.sort();
     Ok(Json(paging.sorted(acls, SORTABLE)?))

@@ -6,7 +6,10 @@ use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
+use thalweg_client::quantity::in_unit_of;
 use thalweg_client::{Client, check_text};
+use thalweg_metadata::config::is_balancer_setting;
+use thalweg_metadata::start::thalweg_default;
 use thalweg_wire::Str;
 use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 use thalweg_wire::messages::incremental_alter_configs_request::{
@@ -29,7 +32,20 @@ const RESOURCE_BROKER: i8 = 4;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// The value of a config.
+/// The settings that change only for the whole cluster. A broker describes those that are set.
+const BALANCER_SETTINGS: [&str; 6] = [
+    "thalweg.balancer.bytes.per.second",
+    "thalweg.balancer.dead.node.ms",
+    "thalweg.balancer.disk.percent.max",
+    "thalweg.balancer.interval.ms",
+    "thalweg.balancer.mode",
+    "thalweg.balancer.moves.per.node",
+];
+
+/// Kafka changes these while it runs, so DescribeConfigs does not call them read-only.
+const NEED_RESTART: [&str; 2] = ["listeners", "listener.security.protocol.map"];
+
+/// The value of a config. A text may have the units of the command line, as in `7d` or `10GiB`.
 #[derive(Deserialize, ToSchema)]
 #[serde(
     untagged,
@@ -42,9 +58,9 @@ pub(super) enum Setting {
 }
 
 impl Setting {
-    pub(super) fn text(&self) -> Str {
+    pub(super) fn text_for(&self, name: &str) -> Str {
         match self {
-            Self::Text(text) => text.into(),
+            Self::Text(text) => in_unit_of(name, text).map_or_else(|| text.into(), Str::from),
             Self::Integer(number) => number.to_string().into(),
             Self::Flag(flag) => flag.to_string().into(),
         }
@@ -70,7 +86,13 @@ pub(super) struct Config {
     source: Source,
     /// Whether only a restart can change it.
     read_only: bool,
+    /// Whether Thalweg uses it. It accepts the other settings of Kafka for compatibility.
+    has_effect: bool,
+    /// Whether a change applies to all brokers.
+    cluster_wide: bool,
     sensitive: bool,
+    /// If it is overridden: the setting that applies after a reset, as `name=value`, if it is known.
+    fallback: Option<String>,
 }
 
 /// Where a value is set. `file` stands for everything that the broker was started with.
@@ -115,6 +137,15 @@ impl Resource {
         }
     }
 
+    fn all_brokers() -> Self {
+        Self {
+            kind: RESOURCE_BROKER,
+            name: Str::default(),
+            title: "the cluster".to_owned(),
+            own_source: Source::Cluster,
+        }
+    }
+
     fn describe_request(&self) -> DescribeConfigsRequest {
         DescribeConfigsRequest {
             resources: vec![DescribeConfigsResource {
@@ -122,11 +153,16 @@ impl Resource {
                 resource_name: self.name.clone(),
                 configuration_keys: None,
             }],
+            include_synonyms: true,
             ..Default::default()
         }
     }
 
-    fn configs(&self, mut response: DescribeConfigsResponse) -> ApiResult<Json<Vec<Config>>> {
+    fn configs(
+        &self,
+        caller: &Caller,
+        mut response: DescribeConfigsResponse,
+    ) -> ApiResult<Json<Vec<Config>>> {
         let result = response.results.pop().unwrap_or_default();
         let subject = format!("cannot read the configuration of {}", self.title);
         check_text(result.error_code, result.error_message.as_ref(), &subject)?;
@@ -138,17 +174,45 @@ impl Resource {
                 4 => Source::File,
                 _ => Source::Default,
             };
+            let cluster_wide = is_balancer_setting(&it.name);
+            let overridden = source
+                == if cluster_wide {
+                    Source::Cluster
+                } else {
+                    self.own_source
+                };
+            let next = it.synonyms.get(1).filter(|_| overridden);
+            let fallback =
+                next.and_then(|it| Some(format!("{}={}", it.name.as_str(), it.value.as_deref()?)));
             Config {
+                overridden,
+                source,
+                read_only: it.read_only || NEED_RESTART.contains(&it.name.as_str()),
+                has_effect: (caller.guard.node).has_effect(&it.name, self.kind == RESOURCE_TOPIC),
+                cluster_wide,
+                sensitive: it.is_sensitive,
+                fallback,
                 name: it.name.into(),
                 value: it.value.map(String::from),
-                overridden: source == self.own_source,
-                source,
-                read_only: it.read_only,
-                sensitive: it.is_sensitive,
             }
         });
 
         let mut configs: Vec<_> = configs.collect();
+        for name in BALANCER_SETTINGS {
+            if self.kind == RESOURCE_BROKER && configs.iter().all(|it| it.name != name) {
+                configs.push(Config {
+                    name: name.to_owned(),
+                    value: thalweg_default(name).map(str::to_owned),
+                    overridden: false,
+                    source: Source::Default,
+                    read_only: false,
+                    has_effect: true,
+                    cluster_wide: true,
+                    sensitive: false,
+                    fallback: None,
+                });
+            }
+        }
         configs.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Json(configs))
     }
@@ -158,7 +222,7 @@ impl Resource {
         let configs = changes.iter().map(|(name, value)| AlterableConfig {
             name: name.into(),
             config_operation: if value.is_some() { SET } else { DELETE },
-            value: value.as_ref().map(Setting::text),
+            value: value.as_ref().map(|it| it.text_for(name)),
         });
         Ok(IncrementalAlterConfigsRequest {
             resources: vec![AlterConfigsResource {
@@ -201,7 +265,7 @@ pub(super) async fn describe(
 ) -> ApiResult<Json<Vec<Config>>> {
     let topic = Resource::topic(&topic);
     let response = caller.client().send(&topic.describe_request()).await?;
-    topic.configs(response)
+    topic.configs(&caller, response)
 }
 
 /// Sets configs of a topic, all or none. Null restores the default.
@@ -230,10 +294,11 @@ pub(super) async fn describe_broker(
     let (id, connection) = connect(&caller, &broker).await?;
     let broker = Resource::broker(id);
     let response = connection.send(&broker.describe_request()).await?;
-    broker.configs(response)
+    broker.configs(&caller, response)
 }
 
 /// Sets configs of a running broker, all or none. Null removes a value that was set in this way.
+/// A request with only the balancer's settings changes them for the whole cluster.
 #[utoipa::path(patch, path = "/brokers/{broker}/configs", operation_id = "alter_broker_configs", tag = "cluster", params(("broker" = i32, Path)),
     request_body = BTreeMap<String, Setting>, responses((status = NO_CONTENT)))]
 pub(super) async fn alter_broker(
@@ -242,7 +307,11 @@ pub(super) async fn alter_broker(
     Body(changes): Body<Changes>,
 ) -> ApiResult<StatusCode> {
     let (id, connection) = connect(&caller, &broker).await?;
-    let broker = Resource::broker(id);
+    let broker = if changes.keys().all(|name| is_balancer_setting(name)) {
+        Resource::all_brokers()
+    } else {
+        Resource::broker(id)
+    };
     let response = connection.send(&broker.alter_request(&changes)?).await?;
     broker.check_alter_response(&response)
 }

@@ -11,6 +11,7 @@ use thalweg_wire::messages::DeleteRecordsRequest;
 use thalweg_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use utoipa::ToSchema;
 
+use super::leaders::{Reachable, no_partition};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::extract::Body;
@@ -118,21 +119,19 @@ async fn selected_partitions(
     topic: &str,
     deletion: &Deletion,
 ) -> ApiResult<Vec<i32>> {
+    let Limit::Offsets(offsets) = &deletion.before else {
+        let reachable = Reachable::find(client, topic, deletion.partition).await?;
+        return reachable.all(topic);
+    };
+    if deletion.partition.is_some() {
+        return Err(ApiError::invalid("give only one of offsets and partition"));
+    }
     let described = client.topic(topic).await?;
     let all: Vec<_> = described.partitions.iter().map(|it| it.index).collect();
-    let requested = match (&deletion.before, deletion.partition) {
-        (Limit::Offsets(_), Some(_)) => {
-            return Err(ApiError::invalid("give only one of offsets and partition"));
-        }
-        (Limit::Offsets(offsets), None) => offsets.keys().copied().collect(),
-        (_, Some(partition)) => vec![partition],
-        (_, None) => return Ok(all),
-    };
-    if let Some(unknown) = requested.iter().find(|it| all.binary_search(it).is_err()) {
-        let message = format!("topic '{topic}' has no partition {unknown}");
-        return Err(ApiError::not_found(message));
+    match offsets.keys().find(|it| all.binary_search(it).is_err()) {
+        Some(&unknown) => Err(no_partition(topic, unknown)),
+        None => Ok(offsets.keys().copied().collect()),
     }
-    Ok(requested)
 }
 
 /// Safe to retry, because a log start offset never decreases.

@@ -12,6 +12,7 @@ use thalweg_model::Timestamp;
 use utoipa::ToSchema;
 
 use super::groups::require_group;
+use super::leaders::{Reachable, no_partition};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::extract::Body;
@@ -37,6 +38,8 @@ pub(super) struct Reset {
     to: Target,
     /// By default all topics that the group reads.
     topic: Option<String>,
+    /// Only this partition of each topic that has it.
+    partition: Option<i32>,
     /// Only return the offsets.
     #[serde(default)]
     dry_run: bool,
@@ -103,10 +106,7 @@ pub(super) async fn commit(
         }
         let count = client.topic(&it.topic).await?.partitions.len();
         if !usize::try_from(it.partition).is_ok_and(|index| index < count) {
-            return Err(ApiError::not_found(format!(
-                "topic '{}' has no partition {}",
-                it.topic, it.partition
-            )));
+            return Err(no_partition(&it.topic, it.partition));
         }
     }
     store(&client, &group, &body.offsets).await?;
@@ -132,15 +132,17 @@ pub(super) async fn reset(
             .collect(),
     };
 
-    let mut offsets = Vec::new();
+    let (mut offsets, mut left) = (Vec::new(), topics.len());
     for topic in topics {
-        let partitions: Vec<_> = client
-            .topic(&topic)
-            .await?
-            .partitions
-            .iter()
-            .map(|it| it.index)
-            .collect();
+        left -= 1;
+        let is_needed = left == 0 && offsets.is_empty();
+        let described = client.topic(&topic).await?;
+        let has = |only| described.partitions.iter().any(|it| it.index == only);
+        if !is_needed && !reset.partition.is_none_or(has) {
+            continue;
+        }
+        let reachable = Reachable::find(&client, &topic, reset.partition).await?;
+        let partitions = reachable.all(&topic)?;
         let at_time = match reset.to {
             Target::Time(time) => Some(
                 client

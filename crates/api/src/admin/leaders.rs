@@ -1,17 +1,65 @@
 //! The leaders and in-sync replicas of partitions as they are now. The metadata image does not
 //! follow elections.
 
+use std::time::Duration;
+
 use serde::Deserialize;
 use thalweg_client::Client;
 use thalweg_metadata::image::{MetadataImage, PartitionImage};
 use thalweg_model::{PartitionIndex, Uuid};
 use thalweg_wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+use tokio::time::{Instant, sleep};
 use utoipa::ToSchema;
 
-use crate::error::ApiResult;
+use crate::error::{ApiError, ApiResult};
 
 /// Topics in one request. The node serves producers between two requests.
 const TOPICS_PER_REQUEST: usize = 1_000;
+
+/// How long a request waits for an election, and how often it looks for its end.
+const ELECTION_WAIT: Duration = Duration::from_secs(3);
+const ELECTION_POLL: Duration = Duration::from_millis(100);
+
+/// The partitions of a request, by whether they have a leader.
+pub(crate) struct Reachable {
+    pub(crate) led: Vec<i32>,
+    pub(crate) leaderless: Vec<i32>,
+}
+
+impl Reachable {
+    /// Looks at `only` one partition, or at all. It waits for an election, but not for an outage.
+    pub(crate) async fn find(client: &Client, topic: &str, only: Option<i32>) -> ApiResult<Self> {
+        let deadline = Instant::now() + ELECTION_WAIT;
+        loop {
+            let described = client.refreshed(topic, false).await?;
+            let all = described.partitions.iter().map(|it| it.index);
+            let chosen = all.filter(|&index| only.is_none_or(|only| only == index));
+            let (led, leaderless): (Vec<_>, Vec<_>) =
+                chosen.partition(|&index| described.leader(index).is_ok());
+            if let Some(only) = only.filter(|_| led.is_empty() && leaderless.is_empty()) {
+                return Err(no_partition(topic, only));
+            } else if leaderless.is_empty() || Instant::now() >= deadline {
+                return Ok(Self { led, leaderless });
+            }
+            sleep(ELECTION_POLL).await;
+        }
+    }
+
+    /// Returns the partitions, unless one of them has no leader.
+    pub(super) fn all(self, topic: &str) -> ApiResult<Vec<i32>> {
+        let Some(partition) = self.leaderless.first() else {
+            return Ok(self.led);
+        };
+        let message = format!(
+            "partition {partition} of topic '{topic}' has no leader: start its brokers, or choose another partition"
+        );
+        Err(ApiError::new(503, message))
+    }
+}
+
+pub(crate) fn no_partition(topic: &str, partition: i32) -> ApiError {
+    ApiError::not_found(format!("topic '{topic}' has no partition {partition}"))
+}
 
 /// What can be wrong with a partition.
 #[derive(Clone, Copy, Deserialize, ToSchema)]

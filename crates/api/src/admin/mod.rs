@@ -11,8 +11,9 @@ mod group_lag;
 mod group_offsets;
 mod group_owner;
 mod groups;
-mod leaders;
+pub(crate) mod leaders;
 pub(crate) mod listing;
+mod sight;
 mod smartmodules;
 mod throughput;
 mod topics;
@@ -30,6 +31,7 @@ use crate::error::{ApiError, ApiResult};
 pub(crate) fn routes() -> OpenApiRouter {
     OpenApiRouter::new()
         .routes(routes!(cluster::describe))
+        .routes(routes!(sight::describe))
         .routes(routes!(balance::describe))
         .routes(routes!(balancer::rebalance, balancer::cancel_rebalance))
         .routes(routes!(balancer::drain, balancer::undo_drain))
@@ -49,7 +51,7 @@ pub(crate) fn routes() -> OpenApiRouter {
         .routes(routes!(group_offsets::commit))
         .routes(routes!(group_offsets::reset))
         .routes(routes!(users::list))
-        .routes(routes!(users::set, users::delete))
+        .routes(routes!(users::describe, users::set, users::delete))
         .routes(routes!(acls::list, acls::create, acls::delete))
         .routes(routes!(smartmodules::list))
         .routes(routes!(smartmodules::store, smartmodules::delete))

@@ -1,5 +1,7 @@
 //! Listing, storing and deleting SmartModules.
 
+use std::collections::BTreeMap;
+
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -11,6 +13,7 @@ use thalweg_wire::messages::{
 };
 use utoipa::ToSchema;
 
+use super::image;
 use super::listing::{Listing, Paging};
 use crate::caller::Caller;
 use crate::error::ApiResult;
@@ -26,6 +29,8 @@ pub(super) struct SmartModule {
     stored_at: i64,
     /// The topics and views that use it.
     topics: Vec<String>,
+    /// Those of them that still run an earlier version, with its SHA-256.
+    outdated: BTreeMap<String, String>,
 }
 
 #[derive(Deserialize, utoipa::IntoParams)]
@@ -57,7 +62,17 @@ pub(super) async fn list(
         )?;
     }
 
+    let image = image(&caller)?;
+    let earlier_version = |module: &str, current: &str, topic: &str| {
+        let mut used = image.topic(topic)?.modules.iter();
+        let hash = used.find(|it| *it.name == *module)?.hash;
+        let hash = hash.map(|byte| format!("{byte:02x}")).concat();
+        (hash != current).then(|| (topic.to_owned(), hash))
+    };
     let modules = response.smart_modules.into_iter().map(|it| SmartModule {
+        outdated: (it.topics.iter())
+            .filter_map(|topic| earlier_version(&it.name, &it.hash, topic))
+            .collect(),
         name: it.name.into(),
         kind: it.kind.into(),
         bytes: it.bytes,

@@ -34,7 +34,8 @@ const SORTABLE: &[&str] = &[
     "replication_factor",
 ];
 
-/// Sums are null while a partition does not report.
+/// Sums are null while a partition does not report, and for a view, which has only the offsets of
+/// its source.
 #[derive(Serialize, ToSchema)]
 pub(super) struct Topic {
     name: String,
@@ -49,7 +50,7 @@ pub(super) struct Topic {
     under_min_in_sync_partitions: usize,
     /// The sum of the end offsets. Its growth is the rate of records.
     end_offsets: Option<i64>,
-    /// Offsets from start to end. Compaction, transactions and filters leave fewer records.
+    /// Offsets from start to end. Compaction and transactions leave fewer records.
     records: Option<i64>,
     /// On the leaders' disks, if the caller may describe the cluster.
     bytes: Option<i64>,
@@ -173,6 +174,8 @@ async fn describe_topics(
         .map(|fault| count_affected(caller, &image, &topic, fault));
 
         let name = String::from(topic.name.unwrap_or_default());
+        let source = image.source_of(topic.topic_id);
+        let is_view = source.is_some();
         let partitions = topic.partitions.into_iter().map(|it| {
             let usage = usages.get(&name, it.partition_index);
             let assignment = leaders::assignment(&image, topic.topic_id, &it);
@@ -187,7 +190,7 @@ async fn describe_topics(
                 adding: adding.iter().map(|broker| broker.0).collect(),
                 start_offset: usage.start,
                 end_offset: usage.end,
-                bytes: usage.bytes,
+                bytes: usage.bytes.filter(|_| !is_view),
             }
         });
 
@@ -196,10 +199,9 @@ async fn describe_topics(
             partitions
                 .iter()
                 .try_fold(0_i64, |sum, it| sum.checked_add(part(it)?))
+                .filter(|_| !is_view)
         };
-        let source = image
-            .source_of(topic.topic_id)
-            .filter(|_| allows(caller, Operation::DescribeConfigs, &name));
+        let source = source.filter(|_| allows(caller, Operation::DescribeConfigs, &name));
 
         Topic {
             internal: is_internal(&name),
@@ -305,7 +307,7 @@ pub(super) async fn create(caller: Caller, Body(topic): Body<NewTopic>) -> ApiRe
         .iter()
         .map(|(name, value)| CreatableTopicConfig {
             name: name.into(),
-            value: Some(value.text()),
+            value: Some(value.text_for(name)),
         });
     let request = CreateTopicsRequest {
         topics: vec![CreatableTopic {

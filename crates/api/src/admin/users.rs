@@ -19,7 +19,21 @@ const ITERATIONS: NonZeroU32 = NonZeroU32::new(8_192).expect("it is not zero");
 #[derive(Serialize, ToSchema)]
 pub(super) struct User {
     name: String,
+    /// Those of SCRAM.
     mechanisms: Vec<String>,
+    /// Whether this broker's properties also have a PLAIN password for the name. Nothing here
+    /// changes that one.
+    in_file: bool,
+}
+
+impl User {
+    fn new(caller: &Caller, name: String, mechanisms: Vec<String>) -> Self {
+        Self {
+            in_file: caller.guard.node.has_plain_user(&name),
+            name,
+            mechanisms,
+        }
+    }
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -38,9 +52,20 @@ pub(super) async fn list(
     users.sort();
     let users = users
         .into_iter()
-        .map(|(name, mechanisms)| User { name, mechanisms });
+        .map(|(name, mechanisms)| User::new(&caller, name, mechanisms));
     let found = users.filter(|it| paging.matches_search(&it.name));
     Ok(Json(paging.sorted(found.collect(), &["name"])?))
+}
+
+/// Says which passwords a name has, if any.
+#[utoipa::path(get, path = "/users/{user}", operation_id = "describe_user", tag = "access", params(("user" = String, Path)), responses((status = OK, body = User)))]
+pub(super) async fn describe(caller: Caller, Path(name): Path<String>) -> ApiResult<Json<User>> {
+    let mut users = caller.client().users().await?.into_iter();
+    let mechanisms = users
+        .find(|(known, _)| *known == name)
+        .unwrap_or_default()
+        .1;
+    Ok(Json(User::new(&caller, name, mechanisms)))
 }
 
 /// Creates a user or changes the password, for both SCRAM mechanisms.

@@ -164,6 +164,7 @@ async fn check(
             Event::Planned(_) => {}
             last @ (Event::Checked { .. } | Event::Error(_)) => return Ok((change, last)),
             Event::Columns(_)
+            | Event::Kinds(_)
             | Event::Rows(_)
             | Event::Done { .. }
             | Event::Notice(_)

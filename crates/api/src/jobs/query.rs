@@ -9,7 +9,7 @@ use axum::response::IntoResponse;
 use futures_util::stream;
 use serde::Deserialize;
 use thalweg_client::Pool;
-use thalweg_client::sql::{Event, HEARTBEAT_INTERVAL, Problem, Request, Tunnel};
+use thalweg_client::sql::{Event, HEARTBEAT_INTERVAL, Options, Problem, Request, Tunnel};
 use thalweg_model::acl::{Operation, ResourceType};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -33,12 +33,15 @@ pub(super) struct Statements {
     /// The time zone of declared tables; UTC by default.
     #[serde(default = "default_zone")]
     zone: String,
+    /// End after the first result, which may then have a million rows and 128 MiB.
+    #[serde(default)]
+    export: bool,
 }
 
 /// Runs SQL with the caller's rights. It needs READ on `_flow-queries`. Closing the connection
 /// cancels a query.
 ///
-/// Each line of the response is empty, or an object with one of `columns`, `rows`, `notice`,
+/// Each line of the response is empty, or an object with one of `columns`, `kinds`, `rows`, `notice`,
 /// `completed` for a statement that has changed the cluster, and at last `done` or `error`.
 #[utoipa::path(post, path = "/sql", operation_id = "run_sql", tag = "jobs", params(PoolParameter), request_body = Statements,
     responses((status = OK, content_type = "application/x-ndjson", body = String),
@@ -47,7 +50,7 @@ pub(super) async fn run(
     caller: Caller,
     InPool(pool): InPool,
     State(slots): State<Slots>,
-    Body(Statements { sql, zone }): Body<Statements>,
+    Body(Statements { sql, zone, export }): Body<Statements>,
 ) -> ApiResult<impl IntoResponse> {
     // Even a query that reads no topic takes a worker's memory, disk and CPU.
     let topic = pool.queries_topic();
@@ -61,7 +64,10 @@ pub(super) async fn run(
         sql,
         zone,
         readable: readable.clone(),
-        options: options_of(&caller),
+        options: Options {
+            is_export: export,
+            ..options_of(&caller)
+        },
     };
 
     let (mut tunnel, slot) = send_to_worker(&caller, &pool, slots, &request).await?;

@@ -3,6 +3,7 @@
 mod capped;
 mod consume;
 mod cursor;
+mod extent;
 mod page_filter;
 mod produce;
 mod reader;
@@ -20,4 +21,5 @@ pub(crate) fn routes() -> OpenApiRouter {
     OpenApiRouter::new()
         .routes(routes!(consume::poll, produce::produce))
         .routes(routes!(consume::stream))
+        .routes(routes!(extent::describe))
 }

@@ -8,12 +8,13 @@ use thalweg_model::compression::CompressionError;
 use super::record_json::StoredRecord;
 use crate::error::{ApiError, ApiResult};
 use crate::limits::{SMALL_UNCOMPRESSED_BYTES_MAX, UNCOMPRESSED_BYTES_MAX};
+use crate::registry::{Decoded, RecordDecoder};
 use crate::responses::Buffer;
 
 /// The search criteria and size limits of a page.
 pub(super) struct PageFilter {
     pub(super) search: Option<Finder<'static>>,
-    /// Whether a search also passes records that must be decoded to be searched.
+    /// Whether a search also passes records with binary data that is not decoded.
     pub(super) passes_binary: bool,
     /// The offset at which reading ends.
     pub(super) until: Option<i64>,
@@ -34,19 +35,21 @@ pub(super) struct PartialPage {
     pub(super) ended_early: bool,
     /// Bytes that were decompressed for the current response.
     uncompressed_bytes: usize,
+    pub(super) decoder: Option<RecordDecoder>,
 }
 
 /// The JSON that precedes the first record.
 pub(super) const PAGE_START: &str = r#"{"records":["#;
 
 impl PartialPage {
-    pub(super) fn new(json: Buffer, end_bytes: usize) -> Self {
+    pub(super) fn new(json: Buffer, end_bytes: usize, decoder: Option<RecordDecoder>) -> Self {
         Self {
             json,
             count: 0,
             end_bytes,
             ended_early: false,
             uncompressed_bytes: 0,
+            decoder,
         }
     }
 
@@ -58,7 +61,11 @@ impl PartialPage {
 
 impl PageFilter {
     pub(super) fn is_full(&self, page: &PartialPage) -> bool {
-        page.ended_early || page.count >= self.limit || page.json.bytes.len() >= self.page_bytes
+        let waits = page.decoder.as_ref().is_some_and(RecordDecoder::is_waiting);
+        waits
+            || page.ended_early
+            || page.count >= self.limit
+            || page.json.bytes.len() >= self.page_bytes
     }
 
     pub(super) fn is_beyond(&self, offset: i64) -> bool {
@@ -124,12 +131,27 @@ impl PageFilter {
                     .map_err(|error| unreadable(fetched, batch, &error, uncompressed_bytes_max))?;
                 if self.is_beyond(record.offset.value()) {
                     return Ok(Some(record.offset.value()));
-                } else if record.offset.value() < fetched.offset || !self.matches(&record) {
+                } else if record.offset.value() < fetched.offset {
+                    continue;
+                }
+                let decoded = match &mut page.decoder {
+                    Some(decoder) => decoder.decode(&record),
+                    None => Some(Default::default()),
+                };
+                let Some(decoded) = decoded else {
+                    return Ok(Some(record.offset.value()));
+                };
+                if !self.matches(&record, &decoded) {
                     continue;
                 } else if is_full(page) {
                     return Ok(Some(record.offset.value()));
                 }
-                let stored = StoredRecord::of(fetched.partition.partition, &record, self.truncate);
+                let stored = StoredRecord::of(
+                    fetched.partition.partition,
+                    &record,
+                    &decoded,
+                    self.truncate,
+                );
                 let separator = if page.count == 0 { PAGE_START } else { "," };
                 if !page.json.append(separator, &stored, page.end_bytes) {
                     if page.is_failure_final() {
@@ -144,16 +166,24 @@ impl PageFilter {
         Ok(None)
     }
 
-    fn matches(&self, record: &Record<'_>) -> bool {
+    fn matches(&self, record: &Record<'_>, [key, value]: &[Decoded; 2]) -> bool {
         self.search.as_ref().is_none_or(|finder| {
             let headers = record.headers.flat_map(|it| [Some(it.key), it.value]);
-            let mut fields = [record.key, record.value]
+            let mut fields = [searched(record.key, key), searched(record.value, value)]
                 .into_iter()
                 .chain(headers)
                 .flatten();
             fields
                 .any(|bytes| finder.find(bytes).is_some() || self.passes_binary && is_binary(bytes))
         })
+    }
+}
+
+/// A search sees what the response would show.
+fn searched<'a>(data: Option<&'a [u8]>, decoded: &'a Decoded) -> Option<&'a [u8]> {
+    match decoded {
+        Decoded::Json { json, .. } => Some(json.as_bytes()),
+        Decoded::Plain | Decoded::Failed(_) => data,
     }
 }
 

@@ -1,5 +1,7 @@
 //! `POST /api/v1/topics/{topic}/records`.
 
+use std::collections::BTreeSet;
+
 use axum::Json;
 use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};
@@ -16,9 +18,11 @@ use super::writer::{PendingRecord, Written, too_many, write};
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::extract::{Query, text};
-use crate::limits::{BODY_BYTES_MAX, ENCODED_BYTES_MAX, ENCODING_TIME_MAX, RECORDS_MAX};
+use crate::limits::{
+    BODY_BYTES_MAX, ENCODED_BYTES_MAX, ENCODING_TIME_MAX, ORIGINS_MAX, RECORDS_MAX,
+};
 use crate::offload::offload_large;
-use crate::registry::{Encoding, SchemaSelection};
+use crate::registry::{Codecs, Encoding, Origin, SchemaSelection};
 
 #[derive(Deserialize, utoipa::IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -42,6 +46,8 @@ pub(super) struct Defaults {
     value_message: Option<String>,
     /// The same for keys.
     key_message: Option<String>,
+    /// Whether a missing topic is created, if the brokers create topics at all. It is by default.
+    create: Option<bool>,
 }
 
 impl Defaults {
@@ -94,40 +100,46 @@ impl Defaults {
 /// as it is if it has a schema id. If all parts are implied, only decoded records are encoded.
 pub(super) fn encode(
     mut records: Vec<PendingRecord>,
-    codecs: &[(Part, Codec)],
+    codecs: &Codecs,
     implied: &[Part],
     encode: impl Fn(&Codec, Part, &[u8]) -> Result<Vec<u8>, String>,
 ) -> ApiResult<Vec<PendingRecord>> {
     let (started, mut bytes) = (Instant::now(), 0);
-    let is_implied = codecs.iter().all(|(part, _)| implied.contains(part));
+    let is_implied = codecs.chosen.iter().all(|(part, _)| implied.contains(part));
     for (record, number) in records.iter_mut().zip(1..) {
-        if is_implied && !record.is_decoded {
+        if is_implied && record.decoded.iter().all(Option::is_none) {
             continue;
         }
-        for (part, codec) in codecs {
-            let headers = record
-                .headers
-                .iter()
-                .map(|(name, value)| (name.as_bytes(), value.as_deref()));
+        for part in [Part::Key, Part::Value] {
             let data = part.of(&record.key, &record.value).as_deref();
-            if implied.contains(part) && data.is_none_or(|it| part.split(it, headers).is_ok()) {
-                continue;
-            }
-            // Deserializers prefer the header, which a copied record may bring along.
-            record
-                .headers
-                .retain(|(name, _)| name.as_bytes() != part.header());
-            let Some(data) = part.of(&mut record.key, &mut record.value) else {
+            let (codec, json) = if let Some((origin, json)) = record.decoded(part) {
+                let codec = codecs.of_origins.get(&(part, origin.clone()));
+                (codec, Some(json.as_bytes()))
+            } else {
+                let headers = record.headers.iter();
+                let headers = headers.map(|(name, value)| (name.as_bytes(), value.as_deref()));
+                let stays = implied.contains(&part)
+                    && data.is_none_or(|it| part.split(it, headers).is_ok());
+                let chosen = codecs.chosen.iter().find(|(of, _)| *of == part && !stays);
+                (chosen.map(|(_, codec)| codec), data)
+            };
+            let Some(codec) = codec else {
                 continue;
             };
-            *data = encode(codec, *part, data).map_err(|reason| {
+            let encoded = json.map(|json| encode(codec, part, json)).transpose();
+            let encoded = encoded.map_err(|reason| {
                 let (part, id) = (part.name(), codec.id());
                 ApiError::new(
                     422,
                     format!("record {number}: the {part} does not match schema {id}: {reason}"),
                 )
             })?;
-            bytes += data.len();
+            bytes += encoded.as_ref().map_or(0, Vec::len);
+            *part.of(&mut record.key, &mut record.value) = encoded;
+            // Deserializers prefer the header, which a copied record may bring along.
+            record
+                .headers
+                .retain(|(name, _)| name.as_bytes() != part.header());
         }
         if bytes > ENCODED_BYTES_MAX || started.elapsed() > ENCODING_TIME_MAX {
             let reason = format!(
@@ -137,6 +149,20 @@ pub(super) fn encode(
         }
     }
     Ok(records)
+}
+
+/// The schemas with which the records were decoded.
+fn origins(records: &[PendingRecord]) -> ApiResult<BTreeSet<(Part, Origin)>> {
+    let of_part = |part| {
+        let decoded = records.iter().filter_map(move |it| it.decoded(part));
+        decoded.map(move |(origin, _)| (part, origin.clone()))
+    };
+    let origins = BTreeSet::from_iter(of_part(Part::Key).chain(of_part(Part::Value)));
+    if origins.len() > ORIGINS_MAX {
+        let reason = format!("the records name over {ORIGINS_MAX} schemas: send fewer records");
+        return Err(ApiError::new(413, reason));
+    }
+    Ok(origins)
 }
 
 #[derive(Serialize, ToSchema)]
@@ -164,14 +190,20 @@ pub(super) async fn produce(
 ) -> ApiResult<(StatusCode, Json<Produced>)> {
     let (media_type, selections) = (media_type(&headers), defaults.schemas()?);
     let (size, implied) = (body.len(), defaults.unnamed());
+    let client = caller.client();
+    if defaults.create == Some(false) {
+        client.topic(&topic).await?;
+    }
 
     let prepare = move || defaults.apply_to(parse(&media_type, &body, defaults.raw)?);
     let mut records = offload_large(size, prepare).await?;
-    if !selections.is_empty() || records.iter().any(|it| it.is_decoded) {
+    let origins = origins(&records)?;
+    if !selections.is_empty() || !origins.is_empty() {
         let encoding = Encoding {
             topic: topic.clone(),
             selections,
             implied: implied.clone(),
+            origins,
         };
         records = encoding
             .apply(&caller, move |codecs| {
@@ -182,7 +214,7 @@ pub(super) async fn produce(
             .await?;
     }
 
-    let offsets = write(&caller.client(), &topic, &records).await?;
+    let offsets = write(&client, &topic, &records).await?;
     let failed = offsets.iter().find(|it| it.error.is_some());
     let status =
         failed.and_then(|it| StatusCode::from_u16(u16::try_from(it.error_code?).ok()?).ok());

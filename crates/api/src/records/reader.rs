@@ -16,10 +16,12 @@ use utoipa::{IntoParams, ToSchema};
 use super::cursor::Cursor;
 use super::page_filter::{PAGE_START, PageFilter, PartialPage};
 use super::record_json::StoredRecord;
+use crate::admin::leaders::no_partition;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::limits::{RECORDS_MAX, SEARCH_TIME_MAX};
 use crate::offload::offload;
+use crate::registry::{Parts, RecordDecoder};
 use crate::responses::{Buffer, Charge, Responses};
 
 /// What to read. At most one of `cursor`, `offset`, `time` and `group` says where to start; by
@@ -40,6 +42,9 @@ pub(super) struct Selection {
     group: Option<String>,
     /// Only records whose key, value or a header contains this text.
     search: Option<String>,
+    /// Decode these parts to JSON if they have a schema id. `search` and `truncate` see the result.
+    #[param(inline)]
+    decode: Option<Parts>,
     /// With `search`: also return the records with bytes that start with a zero or are not UTF-8,
     /// for the client to decode and search.
     #[serde(default)]
@@ -75,6 +80,8 @@ pub(super) struct Reader {
     has_backlog: bool,
     filter: Arc<PageFilter>,
     responses: Arc<Responses>,
+    /// What is decoded, and with whose rights.
+    decoding: Option<(Parts, Caller)>,
 }
 
 impl Reader {
@@ -103,6 +110,7 @@ impl Reader {
             topic: topic.into(),
             ends: BTreeMap::new(),
             has_backlog: false,
+            decoding: selection.decode.map(|parts| (parts, caller.clone())),
             responses: Arc::clone(&caller.guard.responses),
             filter: Arc::new(PageFilter {
                 search: selection
@@ -187,7 +195,13 @@ impl Reader {
     pub(super) async fn page(&mut self, wait: Duration, charge: Charge) -> ApiResult<Buffer> {
         // A partition and its offset take at most 32 bytes of the cursor.
         let end_bytes = 128 + 32 * self.cursor.next.len();
-        let page = PartialPage::new(Buffer::new(charge, None), end_bytes);
+        let decoder = match self.decoding.clone() {
+            Some((parts, caller)) => {
+                Some(RecordDecoder::new(caller, Arc::clone(&self.topic), parts).await)
+            }
+            None => None,
+        };
+        let page = PartialPage::new(Buffer::new(charge, None), end_bytes, decoder);
         let mut page = self.fill(wait, page).await?;
         if page.ended_early {
             // Only a page without records has a reason to wait.
@@ -258,6 +272,11 @@ impl Reader {
             let permit = permit.or_else(|| self.responses.try_fetch());
             if permit.is_some() || polled.iter().all(|it| it.batches.is_empty()) {
                 page = self.add_fetched(polled, page).await?;
+                if let Some(decoder) = page.decoder.as_mut().filter(|it| it.is_waiting()) {
+                    drop(permit);
+                    decoder.renew().await;
+                    search_end = Instant::now() + SEARCH_TIME_MAX;
+                }
             } else {
                 for fetched in polled {
                     self.ends
@@ -300,10 +319,6 @@ impl Reader {
         }
         Ok(page)
     }
-}
-
-fn no_partition(topic: &str, partition: i32) -> ApiError {
-    ApiError::not_found(format!("topic '{topic}' has no partition {partition}"))
 }
 
 async fn initial_cursor(client: &Client, name: &str, selection: &Selection) -> ApiResult<Cursor> {

@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 
 use super::writer::PendingRecord;
 use crate::error::{ApiError, ApiResult};
+use crate::registry::{Decoded, Origin};
 
 /// A stored record. Bytes that are not UTF-8 are in the fields that end in `_base64`.
 #[derive(Serialize, ToSchema)]
@@ -25,10 +26,26 @@ pub(super) struct StoredRecord<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     key_base64: Option<AsBase64<'a>>,
+    /// In place of a key that `decode` has decoded: the text of its JSON.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_json: Option<&'a str>,
+    /// Its format, its Protobuf message unless that is the first, and its schema id: `Avro 7`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_format: Option<&'a str>,
+    /// Why `decode` has left a key with a schema id as it is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_error: Option<&'a str>,
     value: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     value_base64: Option<AsBase64<'a>>,
+    /// This and the next two are as for the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_json: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_format: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_error: Option<&'a str>,
     #[serde(serialize_with = "serialize_headers")]
     #[schema(value_type = Vec<Header>)]
     headers: Headers<'a>,
@@ -95,23 +112,68 @@ fn serialize_headers<S: Serializer>(headers: &Headers<'_>, to: S) -> Result<S::O
     }))
 }
 
+/// The members that show a key or a value.
+#[derive(Default)]
+struct Shown<'a> {
+    text: Option<&'a str>,
+    base64: Option<AsBase64<'a>>,
+    json: Option<&'a str>,
+    format: Option<&'a str>,
+    error: Option<&'a str>,
+    /// The size before it was cut.
+    bytes: usize,
+}
+
+impl<'a> Shown<'a> {
+    fn of(data: Option<&'a [u8]>, decoded: &'a Decoded, limit: usize) -> Self {
+        let error = match decoded {
+            Decoded::Json { format, json } => {
+                return Self {
+                    json: Some(&json[..json.floor_char_boundary(limit)]),
+                    format: Some(format),
+                    bytes: json.len(),
+                    ..Self::default()
+                };
+            }
+            Decoded::Failed(reason) => Some(reason.as_str()),
+            Decoded::Plain => None,
+        };
+        let (text, base64) = text_or_base64(data, limit);
+        Self {
+            text,
+            base64,
+            error,
+            bytes: data.map_or(0, <[u8]>::len),
+            ..Self::default()
+        }
+    }
+}
+
 impl<'a> StoredRecord<'a> {
-    pub(super) fn of(partition: i32, record: &Record<'a>, limit: usize) -> Self {
-        let (key, key_base64) = text_or_base64(record.key, usize::MAX);
-        let (value, value_base64) = text_or_base64(record.value, limit);
+    pub(super) fn of(
+        partition: i32,
+        record: &Record<'a>,
+        [key, value]: &'a [Decoded; 2],
+        limit: usize,
+    ) -> Self {
+        let key = Shown::of(record.key, key, usize::MAX);
+        let value = Shown::of(record.value, value, limit);
         Self {
             partition,
             offset: record.offset.value(),
             timestamp: record.timestamp.0,
-            key,
-            key_base64,
-            value,
-            value_base64,
+            key: key.text,
+            key_base64: key.base64,
+            key_json: key.json,
+            key_format: key.format,
+            key_error: key.error,
+            value: value.text,
+            value_base64: value.base64,
+            value_json: value.json,
+            value_format: value.format,
+            value_error: value.error,
             headers: record.headers,
-            value_bytes: record
-                .value
-                .map(<[u8]>::len)
-                .filter(|&length| length > limit),
+            value_bytes: (value.bytes > limit).then_some(value.bytes),
         }
     }
 }
@@ -138,10 +200,18 @@ pub(super) struct NewRecord {
     offset: Option<i64>,
     /// The topic of a consumed record. It needs `offset`, and is not stored.
     topic: Option<String>,
-    /// In an export of the console: how `key` shows the bytes. It needs `offset`.
+    /// In an export or a decoded read: how the key shows its bytes. It needs `offset`.
     key_format: Option<String>,
-    /// The same for `value`.
+    /// The same for the value.
     value_format: Option<String>,
+    /// In a decoded read: the text of the key's JSON. It needs `key_format`.
+    key_json: Option<String>,
+    /// The same for the value.
+    value_json: Option<String>,
+    /// In a decoded read: why the key is not decoded. It needs `offset`, and is not stored.
+    key_error: Option<String>,
+    /// The same for the value.
+    value_error: Option<String>,
 }
 
 /// Keeps a null, which would otherwise look like a missing field.
@@ -163,29 +233,58 @@ fn text_of(json: Option<&RawValue>) -> ApiResult<Option<String>> {
     }
 }
 
-/// Returns the bytes, and whether they are JSON that was decoded with a schema.
+/// Returns the bytes of a text, of Base64, or of a text in a format such as `hex`.
 fn bytes(
     text: Option<String>,
     base64: Option<String>,
     format: Option<String>,
-) -> ApiResult<(Option<Vec<u8>>, bool)> {
+) -> ApiResult<Option<Vec<u8>>> {
     match (text.map(String::into_bytes), base64, format) {
         (Some(_), Some(_), _) => Err(ApiError::invalid(
             "a field is given both as JSON and as Base64",
         )),
-        (None, base64, _) => Ok((base64.as_deref().map(from_base64).transpose()?, false)),
-        (text, None, None) => Ok((text, false)),
+        (None, base64, _) => base64.as_deref().map(from_base64).transpose(),
+        (text, None, None) => Ok(text),
         (Some(text), None, Some(format)) => {
             let exact = exported::bytes(&format, &text).map_err(ApiError::invalid)?;
-            let is_decoded = exact.is_none();
-            // The format of a schema ends with its id.
-            if is_decoded && !format.ends_with(char::is_numeric) {
-                return Err(ApiError::invalid(format!(
-                    "the format '{format:.60}' is unknown"
-                )));
-            }
-            Ok((exact.or(Some(text)), is_decoded))
+            let unknown = || ApiError::invalid(format!("the format '{format:.60}' is unknown"));
+            exact.ok_or_else(unknown).map(Some)
         }
+    }
+}
+
+/// A key or a value to produce.
+struct NewPart {
+    /// What is stored if no schema encodes it.
+    bytes: Option<Vec<u8>>,
+    decoded: Option<(Origin, String)>,
+}
+
+impl NewPart {
+    fn of(
+        inline: Option<&RawValue>,
+        base64: Option<String>,
+        json: Option<String>,
+        format: Option<String>,
+    ) -> ApiResult<Self> {
+        let (text, origin) = (text_of(inline)?, format.as_deref().and_then(Origin::parse));
+        if json.is_some() && (text.is_some() || base64.is_some() || origin.is_none()) {
+            return Err(ApiError::invalid(
+                "key_json and value_json need the format of a schema, and no other form of that part",
+            ));
+        }
+        let Some(origin) = origin.filter(|_| base64.is_none()) else {
+            return Ok(Self {
+                bytes: bytes(text, base64, format)?,
+                decoded: None,
+            });
+        };
+        // Here `null` is a value of the schema and no tombstone, and `"5"` differs from `5`.
+        let json = json.unwrap_or_else(|| inline.map_or("null", RawValue::get).to_owned());
+        Ok(Self {
+            bytes: Some(text.unwrap_or_else(|| json.clone()).into_bytes()),
+            decoded: Some((origin, json)),
+        })
     }
 }
 
@@ -237,23 +336,27 @@ impl NewRecord {
             ("topic", record.topic.is_some()),
             ("key_format", record.key_format.is_some()),
             ("value_format", record.value_format.is_some()),
+            ("key_error", record.key_error.is_some()),
+            ("value_error", record.value_error.is_some()),
         ];
         if let Some((name, _)) = of_consumer.iter().find(|it| it.1 && !is_consumed) {
             return Err(not_a_record(&format!("the field `{name}` would be lost")));
         }
 
-        let (key, value) = (
-            text_of(record.key.as_deref())?,
-            text_of(record.value.as_deref())?,
-        );
-        let (key, is_key_decoded) = bytes(key, record.key_base64, record.key_format)?;
-        let (value, is_value_decoded) = bytes(value, record.value_base64, record.value_format)?;
-        let header = |of: Header| {
-            Ok((
-                of.name,
-                bytes(of.value, of.value_base64, of.value_format)?.0,
-            ))
-        };
+        let key = NewPart::of(
+            record.key.as_deref(),
+            record.key_base64,
+            record.key_json,
+            record.key_format,
+        )?;
+        let value = NewPart::of(
+            record.value.as_deref(),
+            record.value_base64,
+            record.value_json,
+            record.value_format,
+        )?;
+        let (is_key_decoded, is_value_decoded) = (key.decoded.is_some(), value.decoded.is_some());
+        let header = |of: Header| Ok((of.name, bytes(of.value, of.value_base64, of.value_format)?));
         // Readers would take the JSON for data that is encoded with the schema in this header.
         let is_outdated = |of: &Header| match of.name.as_str() {
             "__key_schema_id" => is_key_decoded,
@@ -261,8 +364,8 @@ impl NewRecord {
             _ => false,
         };
         Ok(PendingRecord {
-            key,
-            value,
+            key: key.bytes,
+            value: value.bytes,
             headers: record
                 .headers
                 .into_iter()
@@ -271,7 +374,7 @@ impl NewRecord {
                 .collect::<ApiResult<_>>()?,
             partition: record.partition,
             timestamp: record.timestamp,
-            is_decoded: is_key_decoded || is_value_decoded,
+            decoded: [key.decoded, value.decoded],
         })
     }
 }

@@ -15,10 +15,12 @@ use thalweg_client::{
 use thalweg_model::batch::NewRecord;
 use thalweg_model::compression::Compression;
 use thalweg_model::{ErrorCode, Timestamp};
+use thalweg_registry::Part;
 use utoipa::ToSchema;
 
 use crate::error::{ApiError, ApiResult};
 use crate::limits::{BATCH_BYTES, RECORDS_MAX};
+use crate::registry::Origin;
 
 /// A record that is to be written.
 #[derive(Debug, Default)]
@@ -28,8 +30,15 @@ pub(super) struct PendingRecord {
     pub(super) headers: Vec<(String, Option<Vec<u8>>)>,
     pub(super) partition: Option<i32>,
     pub(super) timestamp: Option<i64>,
-    /// Whether the console has decoded the key or the value with a schema.
-    pub(super) is_decoded: bool,
+    /// For the key and for the value, if it was decoded: its schema, and its JSON as it was written.
+    pub(super) decoded: [Option<(Origin, String)>; 2],
+}
+
+impl PendingRecord {
+    pub(super) fn decoded(&self, part: Part) -> Option<&(Origin, String)> {
+        let [key, value] = &self.decoded;
+        part.of(key, value).as_ref()
+    }
 }
 
 /// The result of writing a record.

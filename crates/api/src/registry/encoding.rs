@@ -1,12 +1,13 @@
 //! Resolves the schemas that a produce request names, and builds their codecs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::Method;
 use axum::response::IntoResponse;
 use thalweg_model::acl::Operation;
 use thalweg_registry::{Choice, Code, Codec, Part, Registry, Schema, Selector, Submission};
 
+use super::origin::Origin;
 use super::request::Call;
 use super::{access, schemas};
 use crate::audit::{Audited, PendingAudit, RegistryChange};
@@ -14,6 +15,7 @@ use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 
 /// The schema of keys or of values, and its Protobuf message.
+#[derive(Clone)]
 pub(crate) struct SchemaSelection {
     pub(crate) part: Part,
     pub(crate) schema: String,
@@ -26,6 +28,16 @@ pub(crate) struct Encoding {
     pub(crate) selections: Vec<SchemaSelection>,
     /// The parts that get the topic's latest schema, if it has one.
     pub(crate) implied: Vec<Part>,
+    /// The schemas with which records of the request were decoded.
+    pub(crate) origins: BTreeSet<(Part, Origin)>,
+}
+
+/// The compiled schemas of an [`Encoding`].
+pub(crate) struct Codecs {
+    /// Those that are selected or implied.
+    pub(crate) chosen: Vec<(Part, Codec)>,
+    /// Those that take their place for decoded records.
+    pub(crate) of_origins: BTreeMap<(Part, Origin), Codec>,
 }
 
 /// The id of a schema in a subject. It is registered if it is not there.
@@ -81,6 +93,14 @@ pub(crate) async fn id_of_text(
 }
 
 impl SchemaSelection {
+    fn of(part: Part, schema: String) -> Self {
+        Self {
+            part,
+            schema,
+            message: None,
+        }
+    }
+
     fn codec(&self, registry: &Registry, caller: &Caller, topic: &str) -> ApiResult<Codec> {
         let topic_subject = self.part.subject(topic);
         let of_subject = |subject: &str, selector| {
@@ -115,36 +135,66 @@ impl Encoding {
     pub(crate) async fn apply<T: Send + 'static>(
         self,
         caller: &Caller,
-        work: impl FnOnce(&[(Part, Codec)]) -> ApiResult<T> + Send + 'static,
+        work: impl FnOnce(&Codecs) -> ApiResult<T> + Send + 'static,
     ) -> ApiResult<T> {
         let (store, caller) = (&caller.guard.schemas, caller.clone());
         store.catch_up().await?;
-        let compute = store.compute(move |state| {
-            let codec = |it: &SchemaSelection| {
-                Ok((it.part, it.codec(&state.registry, &caller, &self.topic)?))
-            };
-            let mut codecs = self
-                .selections
-                .iter()
-                .map(codec)
-                .collect::<ApiResult<Vec<_>>>()?;
-            for &part in &self.implied {
-                let subject = part.subject(&self.topic);
-                let subject = state.registry.unaliased(&subject);
-                if state
-                    .registry
-                    .version(&subject, Selector::Latest, false)
-                    .is_ok()
-                {
-                    codecs.push(codec(&SchemaSelection {
-                        part,
-                        schema: "topic".to_owned(),
-                        message: None,
-                    })?);
-                }
-            }
-            work(&codecs)
-        });
+        let compute = store.compute(move |state| work(&self.codecs(&state.registry, &caller)?));
         compute.await
+    }
+
+    fn codecs(&self, registry: &Registry, caller: &Caller) -> ApiResult<Codecs> {
+        let (mut chosen, mut of_origins) = (Vec::new(), BTreeMap::new());
+        for part in [Part::Key, Part::Value] {
+            if let Some(selection) = self.selection(registry, part) {
+                chosen.push((part, selection.codec(registry, caller, &self.topic)?));
+            }
+        }
+        for (part, origin) in &self.origins {
+            let Some(selection) = self.selection_for(registry, caller, *part, origin) else {
+                continue;
+            };
+            let mut codec = selection.codec(registry, caller, &self.topic)?;
+            if let (Some(name), None) = (&origin.message, &selection.message)
+                && codec.format() == origin.format
+            {
+                codec
+                    .select_message(name)
+                    .map_err(|reason| ApiError::new(422, reason))?;
+            }
+            of_origins.insert((*part, origin.clone()), codec);
+        }
+        Ok(Codecs { chosen, of_origins })
+    }
+
+    /// The schema that the request names for a part, or else the topic's latest if that is implied.
+    fn selection(&self, registry: &Registry, part: Part) -> Option<SchemaSelection> {
+        let named = self.selections.iter().find(|it| it.part == part).cloned();
+        let subject = part.subject(&self.topic);
+        let latest = registry.version(&registry.unaliased(&subject), Selector::Latest, false);
+        let is_implied = self.implied.contains(&part) && latest.is_ok();
+        named.or_else(|| is_implied.then(|| SchemaSelection::of(part, "topic".to_owned())))
+    }
+
+    /// A decoded record keeps its own schema, unless the request names one, or the topic has only
+    /// others. The latest version could lack one of its fields, or give it a new one.
+    fn selection_for(
+        &self,
+        registry: &Registry,
+        caller: &Caller,
+        part: Part,
+        origin: &Origin,
+    ) -> Option<SchemaSelection> {
+        let usual = self.selection(registry, part);
+        let subject = part.subject(&self.topic);
+        let subject = registry.unaliased(&subject);
+        let versions = registry.iter_with_id(origin.id, &subject);
+        let fitting = versions.filter(|it| {
+            it.schema.format() == origin.format && (usual.is_none() || *it.subject == *subject)
+        });
+        if self.implied.contains(&part) && schemas::visible(fitting, caller).is_ok() {
+            return Some(SchemaSelection::of(part, origin.id.to_string()));
+        }
+        usual
     }
 }

@@ -153,7 +153,6 @@ pub(super) async fn formatted(
 ) -> ApiResult<String> {
     let format = match &*call.get("format").to_ascii_lowercase() {
         "serialized" => Registry::serialized,
-        "compiled" => Registry::compiled,
         "resolved" => Registry::resolved,
         _ => return Ok(version.schema.schema),
     };

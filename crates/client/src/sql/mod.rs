@@ -54,6 +54,8 @@ pub struct Options {
     pub dry_run: bool,
     /// The flags of `deploy`, without their dashes.
     pub accept: Vec<String>,
+    /// Whether a query ends after its first result, which then has the limits of an export.
+    pub is_export: bool,
     /// Always true. Without it, a worker of 0.6.0 sends no [`Event::Authorize`].
     pub authorizes: bool,
     /// Always true. Without it, a worker of 0.6.0 sends no [`Event::Change`].
@@ -66,6 +68,7 @@ impl Default for Options {
             user: None,
             dry_run: false,
             accept: Vec::new(),
+            is_export: false,
             authorizes: true,
             plans: true,
         }
@@ -99,6 +102,8 @@ pub enum Verdict {
 pub enum Event {
     /// A result starts. Each column has its name, and whether it is a number.
     Columns(Vec<(String, bool)>),
+    /// Follows `Columns`, and says how to read the text of each.
+    Kinds(Vec<ColumnKind>),
     /// Rows of the last result, as text. None is NULL.
     Rows(Vec<Vec<Option<String>>>),
     /// All statements have ended.
@@ -133,6 +138,20 @@ pub enum Event {
         /// The fields of the job's new record; none if the job stays as it is.
         deployment: Option<Map<String, Value>>,
     },
+}
+
+/// What the text of a column's values stands for, as far as sorting and exporting need to know.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ColumnKind {
+    /// A number, `NaN` or an infinity.
+    Number,
+    /// A boolean, a nested value or a JSON document.
+    Json,
+    /// A length of time.
+    Interval,
+    /// Anything else.
+    Text,
 }
 
 /// Why a statement failed.

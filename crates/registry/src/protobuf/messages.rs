@@ -193,6 +193,12 @@ impl Protobuf {
         }
     }
 
+    /// The full name of the message in a payload, unless it is the file's first.
+    pub(crate) fn other_message(&self, mut input: &[u8]) -> Option<String> {
+        let message = self.message_of(&mut input).ok()?;
+        (self.file.messages().next()? != message).then(|| message.full_name().to_owned())
+    }
+
     /// Encodes the same message as `original` holds, after the same indexes.
     pub(crate) fn encode_like(&self, original: &[u8], json: &str) -> Checked<Vec<u8>> {
         let mut body = original;

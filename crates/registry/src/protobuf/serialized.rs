@@ -2,7 +2,6 @@
 
 use base64ct::{Base64, Encoding};
 use protox::prost::Message;
-use protox::prost_reflect::prost_types::{FileDescriptorProto, FileDescriptorSet};
 use protox::prost_reflect::{DynamicMessage, ReflectMessage, Value};
 
 use super::{Protobuf, marks};
@@ -32,26 +31,6 @@ impl Protobuf {
         file.set_field_by_name("public_dependency", Value::List(public));
         file.set_field_by_name("weak_dependency", Value::List(weak));
         Ok(Base64::encode_string(&file.encode_to_vec()))
-    }
-
-    /// As JSON, all that the console needs to decode records: the `FileDescriptorSet` with all
-    /// imports, and how indexes count.
-    pub(crate) fn compiled(&self) -> String {
-        let files = self.file.parent_pool().file_descriptor_protos();
-        let file = files.map(|proto| FileDescriptorProto {
-            source_code_info: None,
-            ..proto.clone()
-        });
-        let set = FileDescriptorSet {
-            file: file.collect(),
-        };
-        let compiled = serde_json::json!({
-            "files": Base64::encode_string(&set.encode_to_vec()),
-            "root": self.file.name(),
-            "implied_entries": self.indexes.implied,
-            "is_ambiguous": self.indexes.is_ambiguous,
-        });
-        compiled.to_string()
     }
 }
 

@@ -1,5 +1,7 @@
 //! Producing to a topic or a partition, in the five formats.
 
+use std::collections::BTreeSet;
+
 use axum::Json;
 use axum::extract::Path;
 use axum::http::HeaderMap;
@@ -233,10 +235,11 @@ async fn encode_records(
         topic: topic.to_owned(),
         selections: wanted.collect(),
         implied: Vec::new(),
+        origins: BTreeSet::new(),
     };
 
     let encoded = encoding.apply(caller, move |codecs| {
-        if let Some((_, other)) = codecs.iter().find(|it| it.1.format() != schema_type) {
+        if let Some((_, other)) = codecs.chosen.iter().find(|it| it.1.format() != schema_type) {
             let reason = format!(
                 "schema {} is {}, and not {schema_type}",
                 other.id(),

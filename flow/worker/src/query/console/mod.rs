@@ -200,7 +200,7 @@ impl Console {
                 options,
             } => {
                 let _slot = self.slots.try_acquire().map_err(busy)?;
-                statements::run(self, &sql, zone, rights(readable), options.user, caller).await
+                statements::run(self, &sql, zone, rights(readable), options, caller).await
             }
             Request::Plan {
                 sql,

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use flow_model::Zone;
-use flow_query::{Engine, LateNotices, RecordBatch};
+use flow_query::{Engine, LateNotices, RecordBatch, TextKind};
 use flow_runtime::catalog::{LiveCatalog, Rights};
 use futures::TryStreamExt;
-use thalweg_client::sql::{Event, Problem};
+use thalweg_client::sql::{ColumnKind, Event, Options, Problem};
 use thalweg_model::acl::Operation;
 
 use super::caller::Caller;
@@ -18,10 +18,24 @@ use crate::query::interpreter::{Entrance, Interpreter, Output, Reply, Statements
 
 const STATEMENTS_MAX: usize = 50;
 /// Of all results of a request. They pass through a topic, and end in a browser.
-const ROWS_MAX: usize = 10_000;
-const BYTES_MAX: usize = 8 << 20;
-/// Longer values are cut.
-const VALUE_BYTES_MAX: usize = 4 << 10;
+const SHOWN: Allowance = Allowance {
+    rows: 10_000,
+    bytes: EVENT_BYTES_MAX,
+};
+/// Of an export, which ends in a file. The topic keeps twice as much.
+const EXPORTED: Allowance = Allowance {
+    rows: 1_000_000,
+    bytes: 128 << 20,
+};
+/// Of the rows in one event, and so of one row.
+const EVENT_BYTES_MAX: usize = 8 << 20;
+
+/// What a request may still send.
+#[derive(Clone, Copy)]
+struct Allowance {
+    rows: usize,
+    bytes: usize,
+}
 
 /// Why a statement has ended early.
 enum Stop {
@@ -47,13 +61,13 @@ impl From<Failure> for Stop {
     }
 }
 
-/// The state of one console request, with the rows and bytes that count against its limits.
+/// The state of one console request.
 struct Run<'a> {
     console: &'a Console,
     interpreter: Interpreter,
     caller: &'a mut Caller,
-    rows: usize,
-    bytes: usize,
+    left: Allowance,
+    has_result: bool,
 }
 
 /// Returns the engine and the catalog that have only the tables which `rights` allow.
@@ -75,7 +89,7 @@ pub(super) async fn run(
     sql: &str,
     zone: String,
     rights: Arc<Rights>,
-    author: Option<String>,
+    options: Options,
     caller: &mut Caller,
 ) -> Result<Event, Problem> {
     Zone::parse(&zone).ok_or_else(|| problem(format!("unknown time zone '{zone}'")))?;
@@ -88,7 +102,7 @@ pub(super) async fn run(
     let (engine, catalog) = restricted(console, &rights);
     let client = Changes {
         origin: Origin::Console,
-        author,
+        author: options.user,
         catalog,
         cached: Arc::clone(&console.catalog),
         engine,
@@ -99,11 +113,13 @@ pub(super) async fn run(
         console,
         interpreter: Interpreter::new(client, Some(rights)),
         caller,
-        rows: 0,
-        bytes: 0,
+        left: if options.is_export { EXPORTED } else { SHOWN },
+        has_result: false,
     };
     for (index, (at, _)) in statements.iter().enumerate() {
         match run.statement(&statements, index).await {
+            // The user has seen no later statement run, and it may change something.
+            Ok(()) if options.is_export && run.has_result => break,
             Ok(()) => {}
             Err(Stop::Truncated) => return Ok(Event::Done { truncated: true }),
             Err(Stop::Failed(mut problem)) => {
@@ -147,13 +163,23 @@ impl Run<'_> {
     async fn send(&mut self, output: Output) -> Result<(), Stop> {
         let notices = LateNotices::default();
         let mut batches = output.into_batches(notices.clone())?;
-        let columns = batches
-            .schema()
+        let schema = batches.schema();
+        let kinds = schema
             .fields()
             .iter()
-            .map(|it| (it.name().clone(), it.data_type().is_numeric()))
+            .map(|it| match flow_query::text_kind(it.data_type()) {
+                TextKind::Number => ColumnKind::Number,
+                TextKind::Json => ColumnKind::Json,
+                TextKind::Interval => ColumnKind::Interval,
+                TextKind::Other => ColumnKind::Text,
+            });
+        let kinds = Vec::from_iter(kinds);
+        let columns = (schema.fields().iter().zip(&kinds))
+            .map(|(field, kind)| (field.name().clone(), matches!(kind, ColumnKind::Number)))
             .collect();
+        self.has_result = true;
         self.caller.send(Event::Columns(columns)).await;
+        self.caller.send(Event::Kinds(kinds)).await;
         loop {
             let next = batches.try_next().await;
             for text in notices.take() {
@@ -166,25 +192,28 @@ impl Run<'_> {
         }
     }
 
+    /// Sends whole rows, as many as the limits allow.
     async fn push(&mut self, batch: &RecordBatch) -> Result<(), Stop> {
-        let mut rows = Vec::new();
-        while rows.len() < batch.num_rows() && self.rows < ROWS_MAX && self.bytes < BYTES_MAX {
-            let mut row = flow_query::row_text(batch, rows.len())?;
-            for text in row
-                .iter_mut()
-                .flatten()
-                .filter(|it| it.len() > VALUE_BYTES_MAX)
-            {
-                *text = format!("{}…", &text[..text.floor_char_boundary(VALUE_BYTES_MAX)]);
+        let (mut rows, mut event_bytes, mut outcome) = (Vec::new(), 0, Ok(()));
+        for index in 0..batch.num_rows() {
+            let row = flow_query::row_text(batch, index)?;
+            let bytes = serde_json::to_vec(&row).map_or(0, |json| json.len());
+            if self.left.rows == 0 || bytes > self.left.bytes.min(EVENT_BYTES_MAX) {
+                outcome = Err(Stop::Truncated);
+                break;
+            } else if event_bytes + bytes > EVENT_BYTES_MAX {
+                let full = std::mem::take(&mut rows);
+                self.caller.send(Event::Rows(full)).await;
+                event_bytes = 0;
             }
-            self.rows += 1;
-            self.bytes += serde_json::to_vec(&row).map_or(0, |json| json.len());
+            self.left.rows -= 1;
+            self.left.bytes -= bytes;
+            event_bytes += bytes;
             rows.push(row);
         }
-        let is_complete = rows.len() == batch.num_rows();
         if !rows.is_empty() {
             self.caller.send(Event::Rows(rows)).await;
         }
-        is_complete.then_some(()).ok_or(Stop::Truncated)
+        outcome
     }
 }
