@@ -411,7 +411,7 @@ fn replicas_and_voters_are_spread_over_hosts_so_that_one_can_be_lost() {
         cluster.node(3),
         "topic create u --partitions 3 --replicas 3",
     );
-    cli(cluster.node(3), "topic add-partitions u --to 6");
+    cli(cluster.node(3), "topic add-partitions u --to 6 --yes");
     assert!(eventually(|| partitions_of(&cluster, "u").len() == 6));
     for topic in ["t", "u"] {
         assert!(eventually(|| is_spread(&cluster, topic)), "{topic}");

@@ -179,8 +179,8 @@ fn the_command_makes_a_cluster_of_the_surviving_disks() {
     written.write(&nodes, 3);
     for line in [
         "cluster drain 1 2",
-        "cluster remove 1",
-        "cluster remove 2",
+        "cluster remove 1 --yes",
+        "cluster remove 2 --yes",
         "cluster health --wait",
     ] {
         cli(nodes.node(2), line);
@@ -224,7 +224,7 @@ fn a_backup_of_all_nodes_is_restored_whole() {
     }
     nodes.start_missing();
     append(&nodes, &mut written.values.clone(), "after the backup");
-    cli(nodes.node(0), "topic delete t");
+    cli(nodes.node(0), "topic delete t --yes");
     nodes.lose_disks(&[0, 1, 2]);
     for (data, ..) in &nodes.settings {
         copy(&data.with_extension("backup"), data);

@@ -96,7 +96,7 @@ fn drained_and_removed_node_rejoins_with_an_empty_disk() {
         refused.contains("has 3 replicas, and 2 nodes are left"),
         "{refused}"
     );
-    let refused = cluster_command(&cluster, &["remove", &leaving_id]);
+    let refused = cluster_command(&cluster, &["remove", &leaving_id, "--yes"]);
     assert!(
         refused.contains("still has replicas of 1 partitions"),
         "{refused}"
@@ -110,7 +110,7 @@ fn drained_and_removed_node_rejoins_with_an_empty_disk() {
             .replica_nodes
             .contains(&leaving)
     );
-    let removed = cluster_command(&cluster, &["remove", &leaving_id]);
+    let removed = cluster_command(&cluster, &["remove", &leaving_id, "--yes"]);
     assert!(removed.contains("removed"), "{removed}");
     let at = usize::try_from(leaving - 1).unwrap();
     let mut gone = cluster.running[at].take().unwrap();

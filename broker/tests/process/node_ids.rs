@@ -100,7 +100,7 @@ fn ids_of_stopped_and_removed_nodes_are_not_given_out() {
     assert_eq!(c.stored("node.id"), "1003");
 
     fourth.kill();
-    cli(&first, "cluster remove 1004");
+    cli(&first, "cluster remove 1004 --yes");
     let fifth = e.start(&c);
     await_brokers(&[&first, &third, &fifth], [1001, 1002, 1003, 1005]);
 }

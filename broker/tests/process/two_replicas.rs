@@ -105,7 +105,7 @@ fn new_partitions_avoid_a_node_that_is_down() {
     let run = |line: &str| run_ok(node, &line.split(' ').collect::<Vec<_>>(), b"");
     for factor in 1..=3 {
         run(&format!("topic create f{factor} -p 3 -r {factor}"));
-        run(&format!("topic add-partitions f{factor} --to 6"));
+        run(&format!("topic add-partitions f{factor} --to 6 --yes"));
         cluster.await_topic(&format!("f{factor}"));
         let mut partitions = Vec::new();
         let are_led = eventually(|| {

@@ -154,13 +154,13 @@ fn cursors_return_every_record_once() {
     seen.sort_unstable();
     assert_eq!((seen, &page["end"]), (Vec::from_iter(0..20), &json!(true)));
 
-    cli(&broker, "topic add-partitions t --to 4");
+    cli(&broker, "topic add-partitions t --to 4 --yes");
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| read(&broker, &format!("wait=60000&{}", after(&page))));
         run_ok(&broker, &["produce", "t", "--partition", "3"], b"new\n");
         assert_eq!(values(&waiting.join().unwrap()), ["new"]);
     });
-    cli(&broker, "topic delete t");
+    cli(&broker, "topic delete t --yes");
     cli(&broker, "topic create t -p 4");
     get(&broker, &format!("{RECORDS}?{}", after(&page))).assert(410, "created again");
 }

@@ -232,7 +232,7 @@ fn a_directory_of_format_1() {
         cli(node, "topic create probe -c retention.ms=1", "");
         cli(node, "produce probe -v value", "");
         assert!(eventually(|| node.log().contains("of probe-0")));
-        cli(node, "topic delete probe", "");
+        cli(node, "topic delete probe --yes", "");
         let found = dump::of(&mut node.connect());
         assert!(found == expected, "{}", dump::difference(&expected, &found));
         assert!(node.terminate().success());

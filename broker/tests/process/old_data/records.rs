@@ -87,7 +87,7 @@ fn record(release: &str) {
     describe(nodes.node(0), "pinned", "state", "old");
     describe(nodes.node(0), "pinned", "inputs", "removed");
     describe(nodes.node(0), "pinned", "inputs", "");
-    cli(nodes.node(0), "topic delete deleted");
+    cli(nodes.node(0), "topic delete deleted --yes");
     cli(nodes.node(0), "cluster maintenance 3 --wait");
     nodes.lose_disks(&[1, 2]);
     cli(nodes.node(0), "cluster give-up 2 3 --yes");
@@ -167,7 +167,7 @@ fn records_of_the_old_form_survive_changes_snapshots_and_restarts() {
 
         let broker = start();
         cli(&broker, "cluster maintenance 3 --undo");
-        cli(&broker, "topic delete pinned");
+        cli(&broker, "topic delete pinned --yes");
         assert_eq!(entries(&broker), [""; 0]);
         assert_eq!(stored_image(broker).0.node_in_maintenance(), None);
     }

@@ -8,9 +8,9 @@ use crate::trio::TestCluster;
 pub(crate) fn grow_metadata_log(broker: &Broker) {
     for round in 0..7 {
         let names: Vec<_> = (0..100).map(|n| format!("{round}-{n:0200}")).collect();
-        for verb in ["create", "delete"] {
-            let words: Vec<_> = ["topic", verb]
-                .into_iter()
+        for command in ["topic create", "topic delete --yes"] {
+            let words: Vec<_> = command
+                .split(' ')
                 .chain(names.iter().map(String::as_str))
                 .collect();
             run_ok(broker, &words, b"");

@@ -122,7 +122,7 @@ fn pending_deletions_outlive_the_replicas_that_uploaded() {
     bucket.set_behavior(Behavior::DeniesDelete);
     run_ok(
         cluster.running[0].as_ref().unwrap(),
-        &["topic", "delete", "t"],
+        &["topic", "delete", "t", "--yes"],
         b"",
     );
     cluster.kill(1);

@@ -179,7 +179,7 @@ fn a_worker_runs_deployed_dataflows_and_a_failure_stops_only_its_job() {
     );
     command("deploy other.yaml --name shop --dry-run")
         .fails_with("state 'sum/visits' is new or has changed");
-    command("delete shop").succeeds();
+    command("delete shop --yes").succeeds();
     let state = broker
         .runtime
         .block_on(broker.client.find_topic("_flow-shop-state.spent"));

@@ -263,6 +263,7 @@ fn deleted_input_is_never_skipped_silently() {
         "0",
         "--before-offset",
         "2",
+        "--yes",
     ]))
     .succeeds();
     workspace

@@ -112,7 +112,7 @@ fn the_documented_acls_suffice_over_tls_and_sasl() {
     totals.feed(&broker, 100);
     totals.verify(&broker);
     unlisted.stops();
-    flow("operator", "delete job").succeeds();
+    flow("operator", "delete job --yes").succeeds();
 }
 
 #[cfg(feature = "query")]

@@ -212,7 +212,7 @@ fn an_upsert_table_outlives_retention_and_added_partitions() {
         });
         job.stops();
         // From the next start on, many keys hash to another partition.
-        broker.admin("topic add-partitions totals --by 1");
+        broker.admin("topic add-partitions totals --by 1 --yes");
     }
     let configs = broker
         .runtime

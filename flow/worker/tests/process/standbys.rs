@@ -146,7 +146,7 @@ fn a_standby_is_shown_and_is_removed_with_its_job() {
 
     let store = fleet.workspace.path("b/job/0.db");
     assert!(store.exists());
-    fleet.flow("delete job").succeeds();
+    fleet.flow("delete job --yes").succeeds();
     wait_until("the standby has removed its store", || !store.exists());
     standby.stops();
 }
@@ -218,7 +218,7 @@ fn a_standby_that_missed_the_deletion_of_a_job_starts_over_for_its_namesake() {
     // A rebalance that waited for the standby could give it the new job when it wakes up.
     standby.signal("STOP");
     fleet.await_workers(1);
-    fleet.flow("delete job").succeeds();
+    fleet.flow("delete job --yes").succeeds();
     let mut totals = fleet.new_totals(500);
     fleet.flow("deploy job.sql").succeeds();
     fleet.process(&mut totals, 500);

@@ -501,7 +501,7 @@ fn a_declared_table_without_its_definition_is_not_read_as_its_records() {
     cluster.becomes("SELECT sum(n) AS n FROM c", "n\n3\n");
 
     // A mirror has the records, but neither the job nor the definition.
-    cluster.flow("delete c").succeeds();
+    cluster.flow("delete c --yes").succeeds();
     remove_definition(&cluster, "c");
     cluster
         .sql("SELECT sum(n) FROM c")
@@ -533,7 +533,7 @@ fn a_table_is_never_confused_with_a_part_or_the_history_of_its_rows() {
     cluster.broker.produce("src", &[r#"{"g":2}"#]);
     cluster.becomes("SELECT sum(n) AS n FROM c", "n\n3\n");
 
-    cluster.flow("delete c").succeeds();
+    cluster.flow("delete c --yes").succeeds();
     let mut total = cluster.sql("SELECT sum(n) AS n FROM c");
     assert_eq!((total.exit_code(), &*total.stdout()), (Some(0), "n\n3\n"));
     assert!(total.stderr().contains("job 'c' was deleted"));

@@ -499,7 +499,7 @@ fn readers_are_told_of_a_wrong_view_of_0_5_0_until_it_is_created_again() {
 
     // DROP deletes only a job that is deployed.
     for job in ["above", "job"] {
-        flow(&format!("delete {job}")).succeeds();
+        flow(&format!("delete {job} --yes")).succeeds();
     }
     ask("DROP TABLE above; DROP TABLE totals; DROP TABLE paid");
     run(&totals, "job");

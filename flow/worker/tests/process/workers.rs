@@ -75,7 +75,7 @@ fn a_job_is_deployed_paused_resumed_reset_and_deleted() {
 
     let store = workspace.path("thalweg-flow-state/job/0.db");
     assert!(store.exists());
-    flow("delete job").succeeds();
+    flow("delete job --yes").succeeds();
     wait_until("the worker has removed its store", || !store.exists());
     assert_eq!(flow("list -o json").succeeds(), "[]\n");
     assert!(broker.values("_flow-job-changelog").is_empty());
@@ -139,8 +139,8 @@ fn deployments_are_kept_apart_and_keep_their_time_zone() {
     };
     broker.send(batches("_flow-jobs", 0, [damaged]));
     assert!(flow("list").succeeds().contains("job  pending"));
-    flow("delete other").succeeds();
-    flow("delete other").fails_with("not deployed");
+    flow("delete other --yes").succeeds();
+    flow("delete other --yes").fails_with("not deployed");
 }
 
 fn events(job: &Value) -> Vec<&str> {
@@ -185,7 +185,7 @@ fn a_failed_job_has_no_lag_and_its_history_outlives_the_worker() {
     assert_eq!(job["history"][4]["by"], "a");
     assert_eq!(job["history"][4]["error"], failed["error"]);
 
-    flow("delete job").succeeds();
+    flow("delete job --yes").succeeds();
     flow("deploy job.sql").succeeds();
     assert!(!events(&describe()).contains(&"failed"));
 }

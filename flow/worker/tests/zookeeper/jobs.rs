@@ -29,7 +29,7 @@ fn a_job_runs_through_restarts_a_quota_and_an_unclean_election() {
         let found = second.client.find_topic("elsewhere");
         second.runtime.block_on(found).unwrap().is_some()
     });
-    second.admin("topic add-partitions elsewhere --to 2");
+    second.admin("topic add-partitions elsewhere --to 2 --yes");
     second.admin("topic delete elsewhere --yes");
     unclean_election(&first, second, third);
 }

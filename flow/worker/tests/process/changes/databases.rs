@@ -295,7 +295,7 @@ fn an_iceberg_table_is_corrected_with_the_rows_that_wait_in_its_outbox() {
         "--name other",
         &(table(SUM_AND_COUNT) + "INSERT INTO totals VALUES ('z', 0, 0)"),
     );
-    stage.flow("delete other").succeeds();
+    stage.flow("delete other --yes").succeeds();
     let wider = script(SUM_AND_COUNT)
         .replace("w BIGINT", "w BIGINT, x INT")
         .replace("(*) FROM sales", "(*), 1 FROM sales WHERE v > 5");

@@ -336,7 +336,7 @@ fn a_takeover_is_completed_or_reset_before_an_edit() {
             .totals(SUM)
             .replace("'sales'", "'sales', 'properties.group.id' = 'g'");
         stage.run("--name flink", &totals);
-        stage.flow("delete flink").succeeds();
+        stage.flow("delete flink --yes").succeeds();
         let script = format!(
             "SET 'execution.checkpointing.interval' = '100 ms'; SET 'python.executable' = 'python3';
             CREATE FUNCTION gate(v INT) RETURNS INT LANGUAGE PYTHON AS $$\ndef gate(v):\n    return open('{}') and v\n$$; {}",

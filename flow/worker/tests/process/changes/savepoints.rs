@@ -60,7 +60,7 @@ fn a_job_goes_back_to_a_savepoint_without_the_input_before_it() {
         ["a:30 b:5 c:2"; 2]
     );
 
-    stage.flow("delete job").succeeds();
+    stage.flow("delete job --yes").succeeds();
     assert!(stage.flow("savepoint list job").succeeds().contains("good"));
     stage.flow("savepoint delete job good").succeeds();
     assert!(!stage.flow("savepoint list job").succeeds().contains("good"));

@@ -97,7 +97,7 @@ impl Changes {
     }
 
     pub(super) fn add_partition(&self) {
-        self.rig.broker.admin("topic add-partitions t --to 2");
+        self.rig.broker.admin("topic add-partitions t --to 2 --yes");
         self.rig.broker.client.forget("t");
     }
 }

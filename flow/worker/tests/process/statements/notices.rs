@@ -369,7 +369,7 @@ fn a_job_has_stopped_when_pause_or_delete_returns() {
         .psql(&format!("{PAYMENTS}; CREATE TABLE {REVENUE}"))
         .succeeds();
     cluster.flow("pause revenue").succeeds();
-    for (command, activity) in [("pause", "stopped"), ("delete", "retired")] {
+    for (command, activity) in [("pause", "stopped"), ("delete --yes", "retired")] {
         cluster.flow("resume revenue").succeeds();
         watch_until("the job is claimed", || {
             cluster.entry("revenue", STATE)["activity"] == "running"

@@ -112,7 +112,7 @@ fn a_table_gets_another_key_type_or_kind_only_after_a_drop() {
 }
 
 #[test]
-fn a_replaced_append_only_table_repeats_no_row_and_says_how_to_recompute() {
+fn a_replaced_append_only_table_has_only_the_rows_of_its_new_query() {
     let cluster = Cluster::start("");
     cluster
         .psql(&format!(
@@ -127,12 +127,23 @@ fn a_replaced_append_only_table_repeats_no_row_and_says_how_to_recompute() {
     let output = cluster.shell(&format!(
         "CREATE OR REPLACE {second}; INSERT INTO payments VALUES ('a', 1), ('b', 999)"
     ));
-    assert!(output.succeeds().contains("DROP TABLE and CREATE TABLE"));
-    cluster.becomes("SELECT * FROM r", "450|\n300|\n250|\n999|b\n");
-    cluster
-        .psql(&format!("DROP TABLE r; CREATE {second}"))
-        .succeeds();
+    output.succeeds();
     cluster.becomes("SELECT * FROM r", "450|north\n999|b\n");
+}
+
+#[test]
+fn a_replacement_whose_query_fails_leaves_the_old_rows() {
+    let cluster = Cluster::start("");
+    cluster.psql(&format!("{PAYMENTS}; CREATE MATERIALIZED VIEW {REVENUE}; CREATE TABLE copies AS SELECT cents FROM payments")).succeeds();
+    for replacement in [
+        "MATERIALIZED VIEW revenue AS SELECT cents, sum(1 / (cents - 300)) AS n FROM payments GROUP BY cents",
+        "TABLE copies AS SELECT 1 / (cents - 300) AS cents FROM payments",
+    ] {
+        cluster.psql(&format!("CREATE OR REPLACE {replacement}")).fails_with("keeps its query and its rows");
+    }
+    cluster.psql("INSERT INTO payments VALUES ('south', 1)").succeeds();
+    cluster.becomes("SELECT * FROM revenue ORDER BY 1", "north|700\nsouth|301\n");
+    cluster.becomes("SELECT sum(cents) FROM copies", "1001\n");
 }
 
 #[test]
@@ -265,7 +276,7 @@ fn drop_deletes_only_what_sql_has_created() {
         .succeeds();
     cluster.becomes("SELECT count(*) FROM shops", "3\n");
     cluster.psql("DROP TABLE shops").succeeds();
-    cluster.flow("delete both").succeeds();
+    cluster.flow("delete both --yes").succeeds();
     cluster.psql("DROP TABLE sink").fails_with(kept);
     cluster
         .psql("DROP TABLE part; DROP TABLE public.payments")
@@ -277,8 +288,9 @@ fn drop_deletes_only_what_sql_has_created() {
 fn a_new_table_keeps_its_key_its_constraints_and_its_watermark() {
     let cluster = Cluster::start("");
     let created = cluster.psql("CREATE TABLE users (id SMALLINT PRIMARY KEY, name TEXT NOT NULL, debt NUMERIC(4, 2)) WITH ('partitions' = '3');
-        INSERT INTO users VALUES (1, 'a;b', 1), (2, 'it''s', NULL), (1, 'c', '0.125')");
-    assert_eq!(created.succeeds(), "CREATE TABLE\nINSERT 0 3\n");
+        INSERT INTO users VALUES (1, 'a;b', 1), (2, 'it''s', NULL);
+        INSERT INTO users VALUES (1, 'c', '0.125') ON CONFLICT (id) DO UPDATE SET (name, debt) = (excluded.name, excluded.debt)");
+    assert_eq!(created.succeeds(), "CREATE TABLE\nINSERT 0 2\nINSERT 0 1\n");
     for (row, cause) in [
         ("70000, 'x', 1", "out of range"),
         ("3, NULL, 1", "NULL"),

@@ -206,7 +206,7 @@ fn commands_and_routes_refuse(cluster: &Cluster, failures: &mut Failures) {
         "pause totals",
         "resume totals",
         "cancel totals",
-        "delete totals",
+        "delete totals --yes",
         "deploy totals.sql",
         "deploy totals.sql --reset",
         "run totals.sql",

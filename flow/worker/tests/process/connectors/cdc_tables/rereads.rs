@@ -90,7 +90,8 @@ fn only_differences_are_sent(stage: &Stage, [columns, types]: [&str; 2]) {
     wait_until("the table is sent anew", || operations(stage) == "t0 r6");
 
     source.stops();
-    rig.broker.admin("topic add-partitions changes --to 2");
+    rig.broker
+        .admin("topic add-partitions changes --to 2 --yes");
     rig.flow("run source.yaml --reset")
         .fails_with("delete the topic");
     drop(of_topic);
@@ -146,7 +147,8 @@ fn a_reset_moves_no_key_to_an_added_partition() {
     rig.values("changes", 4);
     source.stops();
 
-    rig.broker.admin("topic add-partitions changes --to 7");
+    rig.broker
+        .admin("topic add-partitions changes --to 7 --yes");
     database.sql("UPDATE t SET v = 0");
     let mut source = rig.flow("run source.yaml --reset");
     rig.values("changes", 8);

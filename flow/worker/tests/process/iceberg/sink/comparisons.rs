@@ -19,7 +19,7 @@ const AGREE: &str = "the table's keys agree with the topic's";
 const MOVED: &str = "the keys may have changed partitions";
 
 fn add_partition(rig: &Rig) {
-    rig.broker.admin("topic add-partitions in --to 2");
+    rig.broker.admin("topic add-partitions in --to 2 --yes");
     rig.broker.client.forget("in");
 }
 
@@ -129,7 +129,7 @@ fn partitions_that_the_producer_ignores_stop_no_sink() {
     sink_file(&rig, catalog(&rig), ["t", "in"], "", PLAIN);
     rig.drain("t", 9);
 
-    rig.broker.admin("topic add-partitions in --to 4");
+    rig.broker.admin("topic add-partitions in --to 4 --yes");
     write("unread");
     write("last");
     expire_a_tombstone(&rig, place(0));

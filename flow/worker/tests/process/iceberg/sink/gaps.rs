@@ -461,7 +461,7 @@ fn markers_and_aborted_records_are_no_gap() {
 fn retention_stops_the_sink_also_in_an_added_partition_and_after_a_reset() {
     let rig = Rig::new();
     fill(&rig, &[["t", PLAIN]]);
-    rig.broker.admin("topic add-partitions in --to 2");
+    rig.broker.admin("topic add-partitions in --to 2 --yes");
     rig.broker.client.forget("in");
     rig.broker.send(batches("in", 1, [record("unread")]));
     rig.broker

@@ -91,7 +91,7 @@ fn a_row_does_not_outlive_a_newer_deletion_from_before_the_table_existed() {
 fn no_commit_passes_the_records_of_a_partition_that_was_just_added() {
     let rig = with_partitions(1);
     let mut sink = rig.run("t");
-    rig.broker.admin("topic add-partitions in --to 2");
+    rig.broker.admin("topic add-partitions in --to 2 --yes");
     rig.broker.client.forget("in");
     rig.broker.send(row(1, "a", 1));
     rig.broker.send(row(0, "a", 2));

@@ -212,10 +212,10 @@ impl Pipeline {
                 self.stage.rig.broker.admin(&format!("{alter}86400000"));
                 self.running.values().for_each(|it| it.signal("CONT"));
             }
-            Step::AddPartition => drop(
-                rig.broker
-                    .admin(&format!("topic add-partitions {}.t --by 1", self.prefix)),
-            ),
+            Step::AddPartition => drop(rig.broker.admin(&format!(
+                "topic add-partitions {}.t --by 1 --yes",
+                self.prefix
+            ))),
             Step::Compare => self.compare(),
         }
     }

@@ -227,10 +227,10 @@ fn a_new_topic_keeps_what_its_readers_need() {
     for (view, query, expected) in [
         (
             "longest",
-            r#"SELECT op FROM "hour" UNION ALL SELECT op FROM chosen"#,
+            r#"SELECT op FROM topics."hour" UNION ALL SELECT op FROM topics.chosen"#,
             "delete 5000000 0",
         ),
-        ("spread", r#"SELECT op FROM "one""#, WHOLE),
+        ("spread", r#"SELECT op FROM topics."one""#, WHOLE),
     ] {
         site.sql(&format!("CREATE MATERIALIZED VIEW {view} AS {query}"));
         site.has_settings(view, expected);
@@ -239,7 +239,7 @@ fn a_new_topic_keeps_what_its_readers_need() {
     // Until the first compaction, a job that needs every event can still be edited.
     for value in ["count(*)", "count(*) + count(DISTINCT op)"] {
         site.sql(&format!(
-            r#"CREATE OR REPLACE TABLE counted AS SELECT op, {value} AS n FROM "one" GROUP BY op"#
+            r#"CREATE OR REPLACE TABLE counted AS SELECT op, {value} AS n FROM topics."one" GROUP BY op"#
         ));
     }
     site.gives("SELECT n FROM counted", "3");
@@ -438,8 +438,14 @@ fn rows_that_expire_are_reported_and_the_advice_restores_them() {
 
     site.flow("pause total").succeeds();
     site.sql("DROP TABLE later");
-    let mut deletion =
-        Process::spawn(thalweg().args(["-b", &site.broker.address, "topic", "delete", &topic]));
+    let mut deletion = Process::spawn(thalweg().args([
+        "-b",
+        &site.broker.address,
+        "topic",
+        "delete",
+        &topic,
+        "--yes",
+    ]));
     assert_eq!(deletion.exit_code(), Some(0));
     let notices = deletion.stderr();
     let jobs = notices
