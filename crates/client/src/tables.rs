@@ -20,6 +20,9 @@ pub const DEFINITION: &str = "definition";
 pub const STATE: &str = "state";
 /// The entry with the topics from which the table is computed, separated by commas.
 pub const INPUTS: &str = "inputs";
+/// The entry that the brokers add for a single topic if it is compacted. Its readers need that to
+/// know its rows, and may lack the right to describe its configs.
+pub const COMPACTED: &str = "compacted";
 /// Every version of the protocol can encode a string of this length.
 pub const VALUE_BYTES_MAX: usize = 32_000;
 

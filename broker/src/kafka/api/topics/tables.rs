@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use thalweg_client::tables::VALUE_BYTES_MAX;
+use thalweg_client::tables::{COMPACTED, VALUE_BYTES_MAX};
+use thalweg_metadata::config::ConfigLayers;
 use thalweg_metadata::controller::{Outcome, Refusal};
 use thalweg_metadata::image::MetadataImage;
 use thalweg_metadata::record::TableEntry::{self, Definition, Inputs, State};
@@ -92,7 +93,26 @@ pub(super) fn describe(name: &str, caller: &Caller) -> Vec<DescribeConfigsResour
                 ..DescribeConfigsResourceResult::default()
             })
         });
-    entries.collect()
+    let compacted = (may(Operation::Read, name) && is_compacted(&image, name, caller)).then(|| {
+        DescribeConfigsResourceResult {
+            name: format!("{name}/{COMPACTED}").into(),
+            value: Some("true".into()),
+            documentation: None,
+            ..DescribeConfigsResourceResult::default()
+        }
+    });
+    entries.chain(compacted).collect()
+}
+
+/// Whether a topic, or the source of a view, keeps only the last record of each key.
+fn is_compacted(image: &MetadataImage, name: &str, caller: &Caller) -> bool {
+    let cluster = &caller.kafka.cluster;
+    let layers = ConfigLayers::new(image, cluster.node_id(), cluster.static_configs());
+    let topic = image.topic(name);
+    let source = topic.and_then(|it| image.topic_by_id(it.view_of?));
+    source
+        .or(topic)
+        .is_some_and(|it| layers.topic_config(&it.name).cleanup.compact)
 }
 
 /// Sets the entries of each resource.
