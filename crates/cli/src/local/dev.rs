@@ -345,6 +345,7 @@ impl Layout {
             &bootstrap,
             &postgres,
             &"--console=on",
+            &"--allow-directory=.",
             &"--state-dir",
             &state,
         ];
