@@ -366,15 +366,8 @@ impl Cluster {
 
         let created = created.await;
         for topic in created.iter().flatten() {
-            match &topic.result {
-                Ok(created) => {
-                    if let Some(notice) = &created.notice {
-                        tracing::info!("{notice}");
-                    }
-                }
-                Err(refusal) => {
-                    tracing::warn!(topic = %topic.name, %refusal, "automatic topic creation failed");
-                }
+            if let Err(refusal) = &topic.result {
+                tracing::warn!(topic = %topic.name, %refusal, "automatic topic creation failed");
             }
         }
 

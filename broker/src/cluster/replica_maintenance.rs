@@ -1,5 +1,5 @@
 //! When the brokers change, the controller replaces replicas on lost disks and raises the
-//! replication factor of internal topics.
+//! replication factor of topics that were created with too few brokers.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -53,7 +53,7 @@ impl Cluster {
                 }
                 if raised > 0 {
                     tracing::info!(
-                        "raising the replication factor of {raised} internal partitions, now that enough brokers are registered"
+                        "raising the replication factor of {raised} partitions, now that enough brokers are registered"
                     );
                 }
                 if lost > 0 {

@@ -99,6 +99,7 @@ const EFFECTIVE: &[&str] = &[
     "sasl.jaas.config",
     "sasl.kerberos.principal.to.local.rules",
     "sasl.mechanism.controller.protocol",
+    "sasl.mechanism.inter.broker.protocol",
     "sasl.oauthbearer.allow.unverified.audience",
     "sasl.oauthbearer.allow.unverified.issuer",
     "sasl.oauthbearer.clock.skew.seconds",

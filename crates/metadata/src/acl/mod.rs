@@ -3,6 +3,7 @@
 
 mod authorizer;
 mod filter;
+mod flaw;
 
 use core::net::IpAddr;
 
@@ -12,6 +13,7 @@ use crate::record::Text;
 
 pub use authorizer::{Acls, Requester};
 pub use filter::{AclFilter, PatternFilter};
+pub use flaw::AclFlaw;
 
 /// The wildcard for resource names, principals and hosts.
 pub const ALL: &str = "*";

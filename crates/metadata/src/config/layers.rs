@@ -10,6 +10,8 @@ use super::resource::ConfigResource;
 use super::table::{broker_keys, topic_keys};
 use crate::image::{ConfigMap, MetadataImage};
 
+const FACTOR_KEY: &str = "default.replication.factor";
+
 /// The settings a broker was started with, as they were given.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StaticConfigs {
@@ -97,7 +99,23 @@ impl<'a> ConfigLayers<'a> {
         let given = BROKER_LAYERS
             .iter()
             .find_map(|&layer| self.in_layer(layer, key));
-        given.or_else(|| broker_keys().get(key)?.default.text())
+        given.or_else(|| self.default_of(broker_keys().get(key)?))
+    }
+
+    /// Tools create topics with the factor that a broker reports, so its default is the one that a
+    /// new topic gets today.
+    fn default_of(&self, key: &'static ConfigKey) -> Option<&'static str> {
+        if key.name != FACTOR_KEY {
+            return key.default.text();
+        }
+        let brokers = self.image.uncordoned_brokers().count();
+        Some(["1", "2", "3"][brokers.clamp(1, 3) - 1])
+    }
+
+    /// `default.replication.factor`, if it is set.
+    pub(crate) fn given_factor(&self) -> Option<i16> {
+        self.static_configs.get(FACTOR_KEY)?;
+        Some(i16::try_from(self.broker_integer(FACTOR_KEY)).unwrap_or(i16::MAX))
     }
 
     /// The value of an integer broker key, or its default if the value does not parse.
@@ -151,11 +169,9 @@ impl<'a> ConfigLayers<'a> {
             ConfigSource::DynamicDefaultBroker => dynamic(ConfigResource::AllBrokers),
             ConfigSource::StaticBroker => self.static_configs.get(key),
             // Dynamic-only keys (throttles) have an internal default that is not listed.
-            ConfigSource::Default => broker_keys()
-                .get(key)
-                .filter(|key| !key.dynamic_only)?
-                .default
-                .text(),
+            ConfigSource::Default => {
+                self.default_of(broker_keys().get(key).filter(|key| !key.dynamic_only)?)
+            }
             ConfigSource::Topic | ConfigSource::ClientMetrics | ConfigSource::Group => None,
         }
     }

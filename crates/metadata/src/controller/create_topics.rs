@@ -12,17 +12,16 @@ use super::{Controller, Outcome, Refusal};
 use crate::config::{ConfigResource, DescribedConfig, check_tiering_change, check_topic};
 use crate::image::{ConfigMap, TopicImage};
 use crate::limits::{CONFIG_VALUE_BYTES_MAX, PARTITIONS_PER_REQUEST_MAX};
-use crate::record::{ConfigSet, MetadataRecord, PartitionPlaced, Text, TopicCreated};
+use crate::record::{ConfigSet, FactorWanted, MetadataRecord, PartitionPlaced, Text, TopicCreated};
 
 /// How many replicas a new topic's partitions have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicationFactor {
-    /// `default.replication.factor`.
+    /// `default.replication.factor`, or without that setting at most three.
     Default,
     /// This many, or the topic is refused.
     Exactly(i16),
-    /// This many, or as many as there are brokers: for the coordinators' own topics, whose factor
-    /// of 3 would keep a cluster of one from working at all.
+    /// This many, or as many as there are brokers. The topic grows once there are enough.
     AtMost(i16),
 }
 
@@ -70,8 +69,6 @@ pub struct CreatedTopic {
     pub replication_factor: i16,
     /// All its settings.
     pub configs: Vec<DescribedConfig>,
-    /// A warning for the operator that the topic has fewer replicas than requested.
-    pub notice: Option<String>,
 }
 
 /// The result for one topic.
@@ -82,6 +79,9 @@ pub struct TopicReply<T> {
     /// The value, or why the request was refused.
     pub result: Result<T, Refusal>,
 }
+
+/// With three replicas, a partition loses neither records nor its leader with any one node.
+const FACTOR_DEFAULT: i16 = 3;
 
 /// The name of the metadata log, which no topic may use.
 const CLUSTER_METADATA: &str = "__cluster_metadata";
@@ -187,7 +187,8 @@ impl Controller<'_> {
             )));
         }
         self.check_new_name(&topic.name)?;
-        if internal_topic(&topic.name, &self.layers).as_ref() != Some(topic) {
+        let is_internal = internal_topic(&topic.name, &self.layers).as_ref() == Some(topic);
+        if !is_internal {
             check_not_audit(&topic.name)?;
         }
 
@@ -206,7 +207,6 @@ impl Controller<'_> {
             partitions: count(placed.brokers.len()),
             replication_factor: i16::try_from(placed.factor).unwrap_or(i16::MAX),
             configs: self.layers.describe_new_topic(&configs),
-            notice: placed.notice,
         };
 
         let name = Text::from(topic.name.as_str());
@@ -230,6 +230,11 @@ impl Controller<'_> {
         if !topic.assignments.is_empty() {
             records.extend(self.image.pin_created(&records));
         }
+        // An internal topic grows to the factor in today's settings.
+        if let Some(factor) = placed.wanted.filter(|_| !is_internal) {
+            let wanted = FactorWanted { topic: id, factor };
+            records.push(MetadataRecord::FactorWanted(wanted));
+        }
 
         for (key, value) in configs {
             let resource = ConfigResource::Topic(Arc::clone(&name));
@@ -245,7 +250,7 @@ impl Controller<'_> {
 
     /// Chooses brokers for all partitions.
     fn place(&self, topic: &NewTopic, id: Uuid) -> Result<TopicPlacement, Refusal> {
-        let (factor, notice) = self.factor_of(topic)?;
+        let (factor, wanted) = self.factor_of(topic)?;
         let partitions = match topic.partitions {
             Some(given) => i64::from(given),
             None => self.layers.broker_integer("num.partitions"),
@@ -264,28 +269,22 @@ impl Controller<'_> {
         Ok(TopicPlacement {
             brokers: brokers.collect(),
             factor,
-            notice,
+            wanted,
         })
     }
 
-    fn factor_of(&self, topic: &NewTopic) -> Result<(i16, Option<String>), Refusal> {
-        let registered = i16::try_from(self.image.brokers().len()).unwrap_or(i16::MAX);
-        let factor = match topic.replication {
-            ReplicationFactor::Default => {
-                let default = self.layers.broker_integer("default.replication.factor");
-                i16::try_from(default).unwrap_or(i16::MAX)
-            }
-            ReplicationFactor::Exactly(factor) => factor,
-            ReplicationFactor::AtMost(factor) if factor > registered && registered > 0 => {
-                let name = &topic.name;
-                let notice = format!(
-                    "topic {name} gets {registered} replica(s) instead of {factor}: only {registered} broker(s) are \
-                     registered"
-                );
-                return Ok((registered, Some(notice)));
-            }
-            ReplicationFactor::AtMost(factor) => factor,
+    /// The topic's factor, and the higher one to which it is to grow.
+    fn factor_of(&self, topic: &NewTopic) -> Result<(i16, Option<i16>), Refusal> {
+        let brokers = i16::try_from(self.image.uncordoned_brokers().count()).unwrap_or(i16::MAX);
+        let (factor, may_grow) = match (topic.replication, self.layers.given_factor()) {
+            (ReplicationFactor::Exactly(factor), _)
+            | (ReplicationFactor::Default, Some(factor)) => (factor, false),
+            (ReplicationFactor::Default, None) => (FACTOR_DEFAULT, true),
+            (ReplicationFactor::AtMost(factor), _) => (factor, true),
         };
+        if may_grow && (1..factor).contains(&brokers) {
+            return Ok((brokers, Some(factor)));
+        }
 
         if factor <= 0 {
             return Err(Refusal::new(
@@ -336,7 +335,7 @@ impl Controller<'_> {
         Ok(TopicPlacement {
             brokers: by_index.into_values().collect(),
             factor: factor.unwrap_or(0),
-            notice: None,
+            wanted: None,
         })
     }
 }
@@ -345,7 +344,8 @@ impl Controller<'_> {
 struct TopicPlacement {
     brokers: Vec<Vec<BrokerId>>,
     factor: usize,
-    notice: Option<String>,
+    /// The factor that there are too few brokers for.
+    wanted: Option<i16>,
 }
 
 /// A view has its source's partitions. Some clients must send a count, so the source's count and 1
@@ -376,7 +376,7 @@ fn view_placement(topic: &NewTopic, source: &TopicImage) -> Result<TopicPlacemen
     Ok(TopicPlacement {
         brokers: brokers.collect(),
         factor,
-        notice: None,
+        wanted: None,
     })
 }
 

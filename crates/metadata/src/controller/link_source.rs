@@ -7,6 +7,7 @@ use std::sync::Arc;
 use thalweg_model::acl::{Operation, PatternType, Permission, ResourceType};
 use thalweg_model::{Timestamp, Uuid};
 
+use super::transforms::{DEAD_LETTERS, PRODUCE};
 use super::{
     AlterQuotas, Controller, NewTopic, Outcome, PartitionIncrease, Refusal, ReplicationFactor,
 };
@@ -138,13 +139,14 @@ impl Controller<'_> {
             return Err(Refusal::too_many_partitions());
         }
 
-        let configs = topic.configs.iter();
+        let configs = self.usable_configs(topic);
         let new = NewTopic {
             name: topic.name.to_string(),
             partitions: Some(topic.partitions),
             replication: ReplicationFactor::AtMost(topic.replicas),
             assignments: Vec::new(),
             configs: configs
+                .iter()
                 .map(|(key, value)| (key.to_string(), Some(value.to_string())))
                 .collect(),
         };
@@ -191,7 +193,7 @@ impl Controller<'_> {
             }));
         }
 
-        for (key, value) in topic.configs.clone() {
+        for (key, value) in self.usable_configs(topic) {
             if configs
                 .insert(Arc::clone(&key), Arc::clone(&value))
                 .as_ref()
@@ -207,7 +209,22 @@ impl Controller<'_> {
         }
 
         check_topic(&configs, &self.layers)?;
+        let before = self.image.configs(&resource);
+        if before.get(PRODUCE) != configs.get(PRODUCE) {
+            records.extend(self.changed_transforms(local, before, &configs)?);
+        }
         Ok(records)
+    }
+
+    /// The source's configs. Until its dead-letter topic exists here, a mirror would reject the
+    /// records that the source keeps there, and not skip them.
+    fn usable_configs(&self, topic: &FollowedTopic) -> ConfigMap {
+        let mut configs = topic.configs.clone();
+        let dead_letters = configs.get(DEAD_LETTERS).filter(|name| !name.is_empty());
+        if dead_letters.is_some_and(|name| self.image.topic(name).is_none()) {
+            configs.retain(|key, _| !key.starts_with("produce.errors."));
+        }
+        configs
     }
 
     /// Adds the source's ACLs, and removes those that the link has added and the source no longer

@@ -145,9 +145,7 @@ impl Placement {
 impl Controller<'_> {
     /// Checks that there are enough brokers for `factor` replicas.
     pub(super) fn check_factor(&self, factor: i16) -> Result<usize, Refusal> {
-        let all = self.image.brokers();
-        let eligible = all.filter(|broker| !self.image.is_cordoned(broker.id));
-        let brokers = eligible.count();
+        let brokers = self.image.uncordoned_brokers().count();
         match usize::try_from(factor) {
             Ok(factor) if factor <= brokers => Ok(factor),
             Ok(_) | Err(_) => Err(Refusal::new(

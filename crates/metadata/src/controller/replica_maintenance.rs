@@ -1,5 +1,5 @@
-//! Automatic replica maintenance: replaces replicas on lost disks, and raises internal topics to
-//! their configured replication factor once there are enough brokers.
+//! Automatic replica maintenance: replaces replicas on lost disks, and raises topics to their
+//! wanted replication factor once there are enough brokers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,7 @@ pub struct MaintenanceCounts {
     pub replaced: usize,
     /// Partitions whose only replicas were on disks that are lost: nothing can be done for them.
     pub lost: usize,
-    /// Partitions of internal topics that get more replicas.
+    /// Partitions that get more replicas.
     pub raised: usize,
 }
 
@@ -139,7 +139,7 @@ impl Controller<'_> {
     }
 
     /// The records of a reassignment that no user has requested. Unlike a user's, it does not keep
-    /// a partition of an internal topic from getting the replicas that it lacks.
+    /// a partition from getting the replicas that it lacks.
     pub(super) fn automatic_reassignment(&self, record: ReplicasWanted) -> Vec<MetadataRecord> {
         let id = TopicPartition {
             topic: record.topic,
@@ -161,8 +161,11 @@ impl Controller<'_> {
         mark.into_iter().chain([wanted]).collect()
     }
 
-    /// The replication factor that an internal topic gets once there are enough brokers.
+    /// The replication factor that a topic gets once there are enough brokers.
     fn configured_factor(&self, topic: &TopicImage) -> Option<usize> {
+        if let Some(factor) = self.image.wanted_factor(topic.id) {
+            return usize::try_from(factor).ok();
+        }
         let definition = internal_topic(&topic.name, &self.layers)?;
         let ReplicationFactor::AtMost(factor) = definition.replication else {
             return None;
@@ -182,7 +185,7 @@ impl Controller<'_> {
             && (partition.moves.is_none() || self.image.has_intent(mark))
     }
 
-    /// The placement and target factor for an internal topic with too few replicas.
+    /// The placement and target factor for a topic with too few replicas.
     fn replication_increase(
         &self,
         topic: &TopicImage,

@@ -13,13 +13,22 @@ use crate::transforms::{StepProperties, StepSpec, parse_transforms};
 const SOURCE: &str = "view.source";
 /// The transforms that a view applies to its source's records.
 const VIEW: &str = "view.transforms";
+/// Whether a view skips the records that its transforms reject.
+const VIEW_TOLERANCE: &str = "view.errors.tolerance";
 /// The transforms that run before records are appended.
-const PRODUCE: &str = "produce.transforms";
+pub(super) const PRODUCE: &str = "produce.transforms";
 /// The topic that receives rejected records.
-const DEAD_LETTERS: &str = "produce.errors.deadletterqueue.topic.name";
+pub(super) const DEAD_LETTERS: &str = "produce.errors.deadletterqueue.topic.name";
 
 fn refuse<T>(message: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal::new(ErrorCode::InvalidConfig, message))
+}
+
+/// One of the configs that only a view can have.
+fn view_config(configs: &ConfigMap) -> Option<&'static str> {
+    [VIEW, VIEW_TOLERANCE]
+        .into_iter()
+        .find(|key| configs.contains_key(*key))
 }
 
 impl Controller<'_> {
@@ -31,9 +40,9 @@ impl Controller<'_> {
     ) -> Result<Option<&Arc<TopicImage>>, Refusal> {
         let given = configs.get(SOURCE).filter(|name| !name.is_empty());
         let Some(name) = given else {
-            return match configs.get(VIEW) {
-                Some(_) => refuse(format!(
-                    "{VIEW} needs {SOURCE}: the topic whose records the view shows"
+            return match view_config(configs) {
+                Some(key) => refuse(format!(
+                    "{key} needs {SOURCE}: the topic whose records the view shows"
                 )),
                 None => Ok(None),
             };
@@ -183,9 +192,9 @@ impl Controller<'_> {
             return self.module_records(topic.id, VIEW, &topic.modules, after);
         }
 
-        if after.contains_key(VIEW) {
+        if let Some(key) = view_config(after) {
             return refuse(format!(
-                "{VIEW}: '{}' is not a view; create one with {SOURCE}",
+                "{key}: '{}' is not a view; create one with {SOURCE}",
                 topic.name
             ));
         }

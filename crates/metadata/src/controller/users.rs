@@ -5,10 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_model::ErrorCode;
 
 use super::{Controller, Outcome, Refusal};
-use crate::record::{MetadataRecord, ScramRemoved, ScramSet, Text};
+use crate::record::{DelegationTokenRemoved, MetadataRecord, ScramRemoved, ScramSet, Text};
 
 /// The allowed range of hash iterations, as in Kafka.
 const ITERATIONS: std::ops::RangeInclusive<i32> = 4096..=16384;
+
+/// The wire codes of SCRAM-SHA-256 and SCRAM-SHA-512.
+const MECHANISMS: std::ops::RangeInclusive<i8> = 1..=2;
 
 /// Changes to SCRAM credentials.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,11 +60,26 @@ impl Controller<'_> {
             .into_iter()
             .filter(|credential| is_accepted(&credential.user));
         let records = removed
-            .map(MetadataRecord::ScramRemoved)
+            .flat_map(|credential| self.removal_of(credential))
             .chain(set.map(MetadataRecord::ScramSet))
             .collect();
 
         Outcome { records, reply }
+    }
+
+    /// The user's delegation tokens go with the last credential, or they would still sign the user in.
+    fn removal_of(&self, credential: ScramRemoved) -> Vec<MetadataRecord> {
+        let mut others = MECHANISMS.filter(|mechanism| *mechanism != credential.mechanism);
+        let is_last = others.all(|other| self.image.scram(&credential.user, other).is_none());
+        let principal = format!("User:{}", credential.user);
+        let tokens = self.image.delegation_tokens();
+        let owned = tokens.filter(|token| is_last && *token.owner == principal);
+        let removals = owned.map(|token| {
+            let id = token.id.clone();
+            MetadataRecord::DelegationTokenRemoved(DelegationTokenRemoved { id })
+        });
+        let removed = MetadataRecord::ScramRemoved(credential);
+        removals.chain([removed]).collect()
     }
 
     fn check_removal(&self, credential: &ScramRemoved) -> Result<(), Refusal> {
@@ -95,7 +113,7 @@ fn check_user_and_mechanism(user: &str, mechanism: i8) -> Result<(), Refusal> {
         let reason = "Username must not be empty";
         return Err(Refusal::new(ErrorCode::UnacceptableCredential, reason));
     }
-    if !matches!(mechanism, 1 | 2) {
+    if !MECHANISMS.contains(&mechanism) {
         let reason = "Unknown SCRAM mechanism";
         return Err(Refusal::new(ErrorCode::UnsupportedSaslMechanism, reason));
     }

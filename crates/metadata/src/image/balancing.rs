@@ -36,8 +36,8 @@ pub enum Intent {
         /// Tells this reassignment from later ones of the partition.
         stamp: i16,
     },
-    /// The cluster itself, and no user, has reassigned a partition of an internal topic that still
-    /// lacks replicas. It gets them once there are enough brokers.
+    /// The cluster itself, and no user, has reassigned a partition that still lacks replicas. It
+    /// gets them once there are enough brokers.
     AddReplicas {
         /// The partition.
         partition: TopicPartition,

@@ -328,6 +328,11 @@ impl MetadataDelta {
                 self.may_have_orphans = true;
                 Ok(())
             }
+            MetadataRecord::FactorWanted(record) => {
+                Arc::make_mut(&mut self.base.wanted_factors).insert(record.topic, record.factor);
+                self.may_have_orphans = true;
+                Ok(())
+            }
         }
     }
 
@@ -374,6 +379,9 @@ impl MetadataDelta {
             }
             if !image.tables.keys().all(|(topic, _)| exists(topic)) {
                 Arc::make_mut(&mut image.tables).retain(|(topic, _), _| exists(topic));
+            }
+            if !image.wanted_factors.keys().all(exists) {
+                Arc::make_mut(&mut image.wanted_factors).retain(|topic, _| exists(topic));
             }
         }
         finish_modules(&mut image, self.modules);

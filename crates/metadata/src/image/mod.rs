@@ -70,6 +70,7 @@ pub struct MetadataImage {
     given_up: Arc<BTreeSet<BrokerId>>,
     /// The entries that describe tables, by the ids of their topics.
     tables: Arc<BTreeMap<(Uuid, TableEntry), Text>>,
+    wanted_factors: Arc<BTreeMap<Uuid, i16>>,
 }
 
 impl MetadataImage {
@@ -125,6 +126,12 @@ impl MetadataImage {
         self.given_up.contains(&node)
     }
 
+    /// The replication factor to which a topic grows, if it was created with too few brokers for that.
+    #[must_use]
+    pub fn wanted_factor(&self, topic: Uuid) -> Option<i16> {
+        self.wanted_factors.get(&topic).copied()
+    }
+
     /// The name of the topic of each entry that describes a table.
     pub fn described_topics(&self) -> impl Iterator<Item = &str> {
         let ids = self.tables.keys();
@@ -160,6 +167,11 @@ impl MetadataImage {
         let configs = self.configs(&ConfigResource::Broker(id));
         let directories = configs.get("cordoned.log.dirs");
         directories.is_some_and(|directories| !directories.trim().is_empty())
+    }
+
+    /// The brokers that may get new replicas, whether they run or not.
+    pub fn uncordoned_brokers(&self) -> impl Iterator<Item = &BrokerImage> {
+        self.brokers().filter(|broker| !self.is_cordoned(broker.id))
     }
 
     /// Brokers of the cluster in the order of their ids.

@@ -1,10 +1,11 @@
-//! Pins, intents, given-up nodes and the entries of tables, as they are stored before data format 6.
+//! The records of data format 6, as they are stored before that format.
 //!
 //! | record | old form |
 //! |---|---|
 //! | [`PinsSet`] | the feature level `thalweg.pinned.TOPIC_ID.N`, whose bits are the 15 partitions from 15 N on |
 //! | [`IntentSet`] | a feature level such as `thalweg.balancer.drain.NODE`, which is 0 once the intent is removed |
 //! | [`NodeGivenUp`] | the feature level `thalweg.given.up.NODE` |
+//! | [`FactorWanted`] | the feature level `thalweg.factor.TOPIC_ID` |
 //! | [`TableEntrySet`] | a config of the topic `NAME/TOPIC_ID`, which is no legal name |
 //!
 //! Both forms change the same fields of the image, so the later record wins in a log that has both.
@@ -17,8 +18,8 @@ use thalweg_model::{BrokerId, PartitionIndex, TopicPartition, Uuid};
 use super::{Intent, MetadataImage};
 use crate::config::ConfigResource;
 use crate::record::{
-    ConfigRemoved, ConfigSet, FeatureLevelSet, IntentSet, MetadataRecord as R, NodeGivenUp,
-    PinsSet, TableEntry, TableEntrySet, Text,
+    ConfigRemoved, ConfigSet, FactorWanted, FeatureLevelSet, IntentSet, MetadataRecord as R,
+    NodeGivenUp, PinsSet, TableEntry, TableEntrySet, Text,
 };
 
 /// The bits of a positive level.
@@ -76,6 +77,10 @@ fn read_level(name: &str, level: i16) -> Option<Vec<R>> {
         ["given", "up", id] => {
             let (node, is_given_up) = (node(id)?, is_stored);
             return Some(vec![R::NodeGivenUp(NodeGivenUp { node, is_given_up })]);
+        }
+        ["factor", topic] => {
+            let (topic, factor) = (topic.parse().ok()?, level);
+            return Some(vec![R::FactorWanted(FactorWanted { topic, factor })]);
         }
         ["balancer", "repair"] => Intent::RepairByDefault,
         ["balancer", "rebalance"] => Intent::Rebalance {
@@ -143,7 +148,11 @@ impl R {
     pub fn has_old_form(&self) -> bool {
         matches!(
             self,
-            R::PinsSet(_) | R::IntentSet(_) | R::NodeGivenUp(_) | R::TableEntrySet(_)
+            R::PinsSet(_)
+                | R::IntentSet(_)
+                | R::NodeGivenUp(_)
+                | R::TableEntrySet(_)
+                | R::FactorWanted(_)
         )
     }
 }
@@ -165,6 +174,8 @@ impl MetadataImage {
                 written.push(write_intent(set));
             } else if let R::NodeGivenUp(NodeGivenUp { node, is_given_up }) = record {
                 written.push(feature(&format!("given.up.{node}"), is_given_up.into()));
+            } else if let R::FactorWanted(FactorWanted { topic, factor }) = record {
+                written.push(feature(&format!("factor.{topic}"), factor));
             } else if let R::TableEntrySet(set) = &record {
                 let topic = self.topic_by_id(set.topic);
                 written.extend(topic.map(|it| write_table_entry(set, &it.name)));

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::MetadataImage;
 use super::pinned::pin_records;
 use crate::record::{
-    ClusterIdSet, ConfigSet, FeatureLevelSet, FormatRaised, MetadataRecord, NodeGivenUp,
-    NodeJoined, NodeLeft, PartitionLed, PartitionPlaced, ProducerIdsAllocated, SoleVoterChosen,
-    TableEntrySet, TopicCreated, VotersChosen,
+    ClusterIdSet, ConfigSet, FactorWanted, FeatureLevelSet, FormatRaised, MetadataRecord,
+    NodeGivenUp, NodeJoined, NodeLeft, PartitionLed, PartitionPlaced, ProducerIdsAllocated,
+    SoleVoterChosen, TableEntrySet, TopicCreated, VotersChosen,
 };
 use thalweg_model::{BrokerId, ProducerId, TopicPartition};
 
@@ -48,6 +48,12 @@ impl MetadataImage {
                 value: Arc::clone(value),
             })
         }));
+
+        records.extend(
+            self.wanted_factors.iter().map(|(&topic, &factor)| {
+                MetadataRecord::FactorWanted(FactorWanted { topic, factor })
+            }),
+        );
 
         for (resource, configs) in self.configs.iter() {
             records.extend(configs.iter().map(|(key, value)| {

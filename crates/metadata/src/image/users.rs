@@ -31,6 +31,12 @@ impl MetadataImage {
         self.tokens.values()
     }
 
+    /// Whether no record about a credential or a token lies between an earlier image and this one.
+    #[must_use]
+    pub fn shares_credentials_with(&self, earlier: &Self) -> bool {
+        Arc::ptr_eq(&self.scram, &earlier.scram) && Arc::ptr_eq(&self.tokens, &earlier.tokens)
+    }
+
     /// The cluster's ACLs.
     #[must_use]
     pub fn acls(&self) -> &Acls {

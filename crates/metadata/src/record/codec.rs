@@ -14,6 +14,7 @@ use super::bodies::{
     SoleVoterChosen, TopicCreated, TopicRemoved, VotersChosen,
 };
 use super::edges::EdgeBound;
+use super::factors::FactorWanted;
 use super::links::{LinkRemoved, LinkSet, MirrorSet};
 use super::quotas::QuotaSet;
 use super::roles::RoleSet;
@@ -168,6 +169,7 @@ kinds! {
     62 IntentSet,
     63 NodeGivenUp,
     64 TableEntrySet,
+    65 FactorWanted,
 }
 
 fn check_version(kind: u32, version: u32) -> Result<(), RecordError> {

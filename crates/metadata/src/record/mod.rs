@@ -11,6 +11,7 @@ mod batch;
 mod bodies;
 mod codec;
 mod edges;
+mod factors;
 mod links;
 mod quotas;
 mod roles;
@@ -34,6 +35,7 @@ pub use bodies::{
 };
 pub use codec::RecordError;
 pub use edges::{EdgeBound, EdgeStart};
+pub use factors::FactorWanted;
 pub use links::{LinkRemoved, LinkSet, MirrorSet, MirrorState};
 pub use quotas::QuotaSet;
 pub use roles::{Role, RoleSet};
@@ -136,6 +138,8 @@ pub enum MetadataRecord {
     NodeGivenUp(NodeGivenUp),
     /// An entry describes the table in a topic, until the topic is deleted.
     TableEntrySet(TableEntrySet),
+    /// A topic was created with fewer replicas than it should have, because there were too few brokers.
+    FactorWanted(FactorWanted),
 }
 
 /// The newest data format that this release reads. It has the records from

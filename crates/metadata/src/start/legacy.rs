@@ -8,6 +8,13 @@ const DEFAULT_PORT: &str = "9092";
 impl Settings {
     /// Translates legacy names and fills in derived settings.
     pub(super) fn normalize(&mut self) {
+        // With -1, Kafka lets ZooKeeper choose the id.
+        if self.given("broker.id").is_some_and(|id| id.trim() == "-1") {
+            self.take("broker.id");
+            if self.given("node.id").is_none() {
+                self.set("node.id", "1", Origin::Default);
+            }
+        }
         for (new, old) in [("node.id", "broker.id"), ("log.dirs", "log.dir")] {
             if self.given(new).is_none() {
                 self.copy(old, new, str::to_owned);
@@ -174,6 +181,19 @@ mod tests {
         file.add_file("f".as_ref(), text.as_bytes()).unwrap();
         file.normalize();
         assert_eq!(file.given("listeners"), None);
+    }
+
+    #[test]
+    fn a_broker_id_of_minus_one_is_no_id() {
+        let automatic = ("KAFKA_BROKER_ID", "-1");
+        let settings = normalized(&[automatic]);
+        assert_eq!(settings.given("node.id"), Some("1"));
+        assert_eq!(settings.origin("node.id"), Some(&Origin::Default));
+        let both = normalized(&[automatic, ("KAFKA_NODE_ID", "3")]);
+        assert_eq!(
+            (both.given("node.id"), both.given("broker.id")),
+            (Some("3"), None)
+        );
     }
 
     #[test]

@@ -28,6 +28,12 @@ impl Protocol {
         })
     }
 
+    /// Its name in `listener.security.protocol.map`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        PROTOCOLS[usize::from(self.wire_code().unsigned_abs())]
+    }
+
     /// Kafka's wire code for the protocol.
     #[must_use]
     pub fn wire_code(self) -> i16 {

@@ -26,8 +26,8 @@ pub use http::{AnonymousHttp, HttpListener, HttpSettings, http_settings};
 pub use listeners::{ClientListener, Endpoint, Protocol, client_listeners, controller_names, role};
 pub use own::{
     Address, FLUVIO_DEFAULT_LISTENERS, FluvioListeners, IGNORE_SECURITY_CLASSES, InitialTopic,
-    LINK_SOURCES_DIR, METRICS_LISTENER, MetricsListener, fluvio_listeners, initial_topics,
-    is_thalweg_secret, metrics_listener, network_threads, thalweg_default,
+    LINK_SOURCES_DIR, METRICS_LISTENER, MetricsListener, TRUSTED_NETWORK, fluvio_listeners,
+    initial_topics, is_thalweg_secret, metrics_listener, network_threads, thalweg_default,
 };
 pub use problem::Problem;
 pub use quorum::{QuorumSettings, Seed, quorum_settings};

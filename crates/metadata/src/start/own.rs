@@ -41,6 +41,9 @@ const NETWORK_THREADS: &str = "thalweg.network.threads";
 /// Accepts that custom security classes do not run.
 pub const IGNORE_SECURITY_CLASSES: &str = "thalweg.ignore.security.classes";
 
+/// Declares that nodes need no credentials on a plaintext controller listener.
+pub const TRUSTED_NETWORK: &str = "thalweg.controller.network.trusted";
+
 /// Holds the client properties of links whose credentials stay on the nodes.
 pub const LINK_SOURCES_DIR: &str = "thalweg.link.sources.dir";
 
@@ -93,6 +96,11 @@ const OWN: &[OwnSetting] = &[
         name: "thalweg.balancer.moves.per.node",
         default: "4",
         meaning: "How many replicas above 1 MiB a node sends or receives at a time for the balancer. Repairs have as many slots again.",
+    },
+    OwnSetting {
+        name: TRUSTED_NETWORK,
+        default: "false",
+        meaning: "Declares that only nodes can reach a plaintext controller listener, so that they need no [credentials](security.md#between-nodes) there although clients do. Any process that reaches it can then read all records.",
     },
     OwnSetting {
         name: CREATE_TOPICS,
@@ -233,11 +241,6 @@ const OWN: &[OwnSetting] = &[
         name: telemetry::OTLP_RATIO,
         default: "0.001",
         meaning: "Fraction of requests that are exported as spans, from 0 to 1.",
-    },
-    OwnSetting {
-        name: resources::QUORUM_WAIT,
-        default: "120000",
-        meaning: "How long the metadata quorum waits for an absent voter after [a power loss of all nodes](failures.md#all-nodes-have-crashed), and how long the replicas of a [recently moved data directory](failures.md#backup-and-restore) do. There is no limit if a node has reported more than the running voters have.",
     },
     OwnSetting {
         name: resources::SCRUB_RATE,

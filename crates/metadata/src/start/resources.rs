@@ -7,7 +7,6 @@ pub(super) const BULK_BYTES: &str = "thalweg.disk.bulk.bytes.min";
 pub(super) const FREE_BYTES: &str = "thalweg.disk.free.bytes.min";
 pub(super) const IO_URING: &str = "thalweg.disk.io.uring.enable";
 pub(super) const MEMORY_BYTES: &str = "thalweg.memory.bytes";
-pub(super) const QUORUM_WAIT: &str = "thalweg.quorum.absent.voter.wait.ms";
 pub(super) const SCRUB_RATE: &str = "thalweg.scrub.bytes.per.second";
 
 /// A node's resource limits. For free space and memory, `None` derives the limit from the machine.
@@ -20,8 +19,6 @@ pub struct ResourceSettings {
     pub free_bytes_min: Option<u64>,
     /// The memory that the node's budgets are shares of.
     pub memory_bytes: Option<u64>,
-    /// How long the metadata quorum waits for an absent voter if the disks may have been reverted.
-    pub quorum_wait_ms: u64,
     /// The rate of the scrub; 0 turns it off.
     pub scrub_bytes_per_second: u64,
 }
@@ -49,7 +46,6 @@ pub fn resource_settings(settings: &Settings) -> Result<ResourceSettings, Proble
             .filter(|&bytes| bytes > 0),
         free_bytes_min: unless_auto(FREE_BYTES)?,
         memory_bytes: unless_auto(MEMORY_BYTES)?,
-        quorum_wait_ms: number(QUORUM_WAIT, "milliseconds")?,
         scrub_bytes_per_second: number(SCRUB_RATE, "bytes")?,
     })
 }
@@ -59,12 +55,5 @@ pub fn resource_settings(settings: &Settings) -> Result<ResourceSettings, Proble
 /// # Errors
 /// The setting is not a boolean.
 pub fn io_uring_enabled(settings: &Settings) -> Result<bool, Problem> {
-    let text = settings.get(IO_URING).unwrap_or_default().trim();
-    text.to_ascii_lowercase().parse().map_err(|_malformed| {
-        settings.problem(
-            IO_URING,
-            format!("{text} is not valid"),
-            "use true or false",
-        )
-    })
+    settings.own_flag(IO_URING)
 }

@@ -76,6 +76,18 @@ impl Settings {
         settings
     }
 
+    /// The value of a boolean `thalweg.*` setting.
+    ///
+    /// # Errors
+    /// It is neither true nor false.
+    pub fn own_flag(&self, key: &str) -> Result<bool, Problem> {
+        let text = self.get(key).unwrap_or_default().trim();
+        let parsed = text.to_ascii_lowercase().parse();
+        parsed.map_err(|_malformed| {
+            self.problem(key, format!("{text} is not valid"), "use true or false")
+        })
+    }
+
     /// Sets a value. Call it in increasing order of precedence: the last value wins.
     pub fn set(&mut self, key: &str, value: &str, origin: Origin) {
         // `broker.id` is the old name of `node.id`, and `log.dir` of `log.dirs`: a name that is

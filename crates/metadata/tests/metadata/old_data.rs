@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 use thalweg_metadata::image::Intent;
 use thalweg_metadata::record::{
-    FORMAT, FeatureLevelSet, FormatRaised, IntentSet, NodeGivenUp, PinsSet, TableEntry,
-    TableEntrySet, TopicCreated, TopicRemoved,
+    FORMAT, FactorWanted, FeatureLevelSet, FormatRaised, IntentSet, NodeGivenUp, PinsSet,
+    TableEntry, TableEntrySet, TopicCreated, TopicRemoved,
 };
 use thalweg_metadata::{MetadataImage, MetadataRecord as R};
 use thalweg_model::{BrokerId, PartitionIndex, TopicPartition, Uuid};
@@ -40,7 +40,7 @@ fn partition(index: i32) -> TopicPartition {
 fn record() -> impl Strategy<Value = R> {
     let indexes = prop::collection::vec((0..35).prop_map(PartitionIndex), 0..9);
     let numbers = (
-        0..9_usize,
+        0..10_usize,
         0..3,
         1..4_i16,
         any::<bool>(),
@@ -95,6 +95,10 @@ fn record() -> impl Strategy<Value = R> {
                     "".into()
                 },
             }),
+            9 => R::FactorWanted(FactorWanted {
+                topic: topic(),
+                factor: number,
+            }),
             _ => R::IntentSet(IntentSet {
                 intent: intents[kind],
                 is_stored: is_set,
@@ -130,7 +134,7 @@ proptest! {
         prop_assert_eq!(&apply(&MetadataImage::default(), &snapshot), &raised);
 
         let deleted = apply(&raised, &[R::TopicRemoved(TopicRemoved { id: topic() })]);
-        let is_of_topic = |it: &R| matches!(it, R::PinsSet(_) | R::TableEntrySet(_));
+        let is_of_topic = |it: &R| matches!(it, R::PinsSet(_) | R::TableEntrySet(_) | R::FactorWanted(_));
         prop_assert!(!deleted.to_records().iter().any(is_of_topic));
     }
 }

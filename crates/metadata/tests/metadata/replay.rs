@@ -277,13 +277,17 @@ fn reassignments_complete_or_cancel_and_never_reuse_replica_ids() {
     for id in 1..5 {
         cluster.register(id, None);
     }
-    let create = Step::Create {
-        topic: 0,
-        partitions: 1,
-        retention: None,
-        validate_only: false,
-    };
-    apply_step(&mut cluster, &create);
+    cluster.run(|controller, new_id| {
+        let topic = NewTopic {
+            replication: ReplicationFactor::Exactly(1),
+            ..controller.automatic_topic("t0")
+        };
+        let command = CreateTopics {
+            topics: vec![topic],
+            validate_only: false,
+        };
+        controller.create_topics(&command, new_id)
+    });
     let replicas = |cluster: &Cluster| {
         let partition = &cluster.image.topic("t0").unwrap().partitions[0];
         let pairs = partition
@@ -336,7 +340,7 @@ fn reassignments_complete_or_cancel_and_never_reuse_replica_ids() {
 }
 
 #[test]
-fn maintenance_replaces_lost_replicas_and_expands_internal_topics() {
+fn maintenance_replaces_lost_replicas_and_expands_topics() {
     let mut cluster = Cluster::new();
     cluster.register(1, None);
     cluster.run(|controller, new_id| {
@@ -361,19 +365,18 @@ fn maintenance_replaces_lost_replicas_and_expands_internal_topics() {
         0,
         "node 3 cannot be reached"
     );
-    assert_eq!(maintain(&mut cluster, &[1, 2, 3]).raised, 100);
+    assert_eq!(maintain(&mut cluster, &[1, 2, 3]).raised, 101);
     assert_eq!(
         maintain(&mut cluster, &[1, 2, 3]),
         MaintenanceCounts::default()
     );
     complete_reassignments(&mut cluster, 1);
     for topic in cluster.image.topics() {
-        let expected = if topic.is_internal() { 3 } else { 1 };
         assert!(
             topic
                 .partitions
                 .iter()
-                .all(|entry| entry.replicas.len() == expected)
+                .all(|entry| entry.replicas.len() == 3)
         );
     }
     let minimum = ConfigResource::Topic("__transaction_state".into());
@@ -389,7 +392,7 @@ fn maintenance_replaces_lost_replicas_and_expands_internal_topics() {
         directories: vec![Uuid::from_random([101; 16])],
     };
     cluster.run(|controller, _| controller.register_broker(lost));
-    assert_eq!(maintain(&mut cluster, &[1, 2, 3]).replaced, 100);
+    assert_eq!(maintain(&mut cluster, &[1, 2, 3]).replaced, 101);
     complete_reassignments(&mut cluster, 2);
     let topic = cluster.image.topic("__consumer_offsets").unwrap();
     let replicas = topic.partitions[0].replicas.iter();

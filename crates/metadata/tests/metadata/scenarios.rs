@@ -176,9 +176,6 @@ fn created(cluster: &mut Cluster, command: &CreateTopics) -> String {
             Ok(topic) => {
                 let (partitions, factor) = (topic.partitions, topic.replication_factor);
                 writeln!(text, "{}: {partitions} x {factor}", reply.name).unwrap();
-                if let Some(notice) = topic.notice {
-                    writeln!(text, "  notice: {notice}").unwrap();
-                }
                 for config in topic
                     .configs
                     .iter()

@@ -169,20 +169,15 @@ fn new_topic(topic: &CreatableTopic) -> NewTopic {
 fn result(reply: TopicReply<CreatedTopic>) -> CreatableTopicResult {
     let name = Str::from(reply.name.as_str());
     match reply.result {
-        Ok(topic) => {
-            if let Some(notice) = &topic.notice {
-                tracing::info!("{notice}");
-            }
-            CreatableTopicResult {
-                name,
-                topic_id: topic.id,
-                error_message: None,
-                num_partitions: topic.partitions,
-                replication_factor: topic.replication_factor,
-                configs: Some(topic.configs.iter().map(config).collect()),
-                ..CreatableTopicResult::default()
-            }
-        }
+        Ok(topic) => CreatableTopicResult {
+            name,
+            topic_id: topic.id,
+            error_message: None,
+            num_partitions: topic.partitions,
+            replication_factor: topic.replication_factor,
+            configs: Some(topic.configs.iter().map(config).collect()),
+            ..CreatableTopicResult::default()
+        },
         Err(refusal) => {
             let (error_code, error_message) = errors::refusal(&refusal);
             CreatableTopicResult {
