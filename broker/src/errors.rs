@@ -26,11 +26,11 @@ pub(crate) fn append(error: &AppendError) -> ErrorCode {
     match error {
         AppendError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
         AppendError::NotLeader => ErrorCode::NotLeaderOrFollower,
-        AppendError::NotEnoughReplicas => ErrorCode::NotEnoughReplicas,
+        // Clients know that the batch was not written, so they may retry it or give up at their
+        // deadline. After `REQUEST_TIMED_OUT`, an idempotent producer of franz-go retries forever.
+        AppendError::NotEnoughReplicas | AppendError::Overloaded => ErrorCode::NotEnoughReplicas,
         AppendError::NotEnoughReplicasAfterAppend => ErrorCode::NotEnoughReplicasAfterAppend,
         AppendError::Producer(error) => producer(error),
-        // Clients retry this code, and do not take it for a disk failure.
-        AppendError::Overloaded => ErrorCode::RequestTimedOut,
         AppendError::Write(_) | AppendError::StorageFailed => ErrorCode::KafkaStorageError,
     }
 }
@@ -86,6 +86,7 @@ pub(crate) fn mirror(error: &thalweg_replica::MirrorError) -> ErrorCode {
         MirrorError::NotEmpty | MirrorError::NotOpen | MirrorError::Invalid(..) => {
             ErrorCode::InvalidRecord
         }
+        MirrorError::Refused(error) => append(error),
         MirrorError::Read(_) => ErrorCode::KafkaStorageError,
     }
 }

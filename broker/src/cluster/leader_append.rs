@@ -122,14 +122,15 @@ impl Cluster {
         }
         let group = route.as_ref().and_then(|route| route.group(partition));
         let group = group.ok_or("this node has no replica of the partition")?;
-        // Dead letters must not take the last space of a disk, which is for the internal topics.
-        if route.is_some_and(|route| !route.is_internal) {
-            let room = self.partitions.check_room(group, None);
-            room.map_err(|error| error.to_string())?;
-        }
+        // Dead letters are clients' records. The last space of a disk is for the internal topics.
+        let origin = if route.is_some_and(|route| route.is_internal) {
+            Origin::Coordinator
+        } else {
+            Origin::Derived
+        };
         let wait = self
             .partitions
-            .append(vec![(group, batch)], Origin::Coordinator, Acks::All);
+            .append(vec![(group, batch)], origin, Acks::All);
         match wait.outcome(&self.partitions).await {
             Some(Ok(appended)) => Ok(appended.base),
             Some(Err(error)) => Err(error.to_string()),

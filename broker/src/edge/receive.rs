@@ -8,7 +8,7 @@ use thalweg_metadata::controller::Refusal;
 use thalweg_metadata::record::EdgeStart;
 use thalweg_model::batch::{StoredBatch, TimestampType};
 use thalweg_model::{ErrorCode, Offset, Tick, Timestamp};
-use thalweg_replica::{MirrorError, MirrorPhase, Mirrored};
+use thalweg_replica::{Acks, AppendError, MirrorError, MirrorPhase, Mirrored};
 use thalweg_wire::messages::push_edge_records_request::PushedPartition;
 use thalweg_wire::messages::push_edge_records_response::PushedPartitionResult;
 use tokio::task::spawn_blocking;
@@ -18,6 +18,7 @@ use super::Edges;
 use crate::cluster::{TopicRoute, TopicRules};
 use crate::errors;
 use crate::limits::{EDGE_APPEND_TIMEOUT, EDGE_FIRST_OFFSETS_MAX, EDGE_OFFSETS_MAX, LINK_POLL};
+use crate::partition::appends::AppendWait;
 
 /// A leader's last contact with the edge of a topic.
 #[derive(Debug, Default)]
@@ -136,9 +137,7 @@ impl Edges {
         let mirrored = target.assign_offsets(&batches, end, self.clock.now().wall)?;
         let wait = self.partitions.append_mirrored(target.group, &mirrored);
         if let Some(wait) = wait.map_err(|error| mirror_refusal(&error))? {
-            let outcome = wait.outcome(&self.partitions).await;
-            let outcome = outcome.ok_or_else(|| Refusal::from_code(ErrorCode::RequestTimedOut))?;
-            outcome.map_err(|error| Refusal::new(errors::append(&error), error.to_string()))?;
+            self.await_acknowledged(wait).await?;
         }
 
         if part.start_offset > part.expected_end {
@@ -176,25 +175,32 @@ impl Edges {
         ))
     }
 
-    /// Opens the partition as a mirror, waits until all of its records are committed, and returns
-    /// its end.
+    /// Opens the partition as a mirror, waits until all of its records are as safe as those of
+    /// `acks=all`, and returns its end. The edge deletes what comes before that.
     async fn await_committed(&self, group: GroupId) -> Result<Offset, Refusal> {
         loop {
             let opened = self.partitions.open_mirror(group);
             let status = opened.and_then(|()| self.partitions.mirror_status(group));
             let status = status.map_err(|error| mirror_refusal(&error))?;
-            let committed = self.partitions.marks(group, None);
             match status.phase {
-                MirrorPhase::Open
-                    if committed.is_ok_and(|marks| marks.high_watermark == status.end) =>
-                {
-                    return Ok(status.end);
+                MirrorPhase::Open => {
+                    let wait = self.partitions.confirm(&[(group, status.end)], Acks::All);
+                    self.await_acknowledged(wait).await?;
+                    if self.partitions.mirror_status(group) == Ok(status) {
+                        return Ok(status.end);
+                    }
                 }
                 MirrorPhase::Promoted(_) => return Err(mirror_refusal(&MirrorError::NotOpen)),
-                MirrorPhase::Open | MirrorPhase::Unopened | MirrorPhase::Changing => {}
+                MirrorPhase::Unopened | MirrorPhase::Changing => sleep(LINK_POLL).await,
             }
-            sleep(LINK_POLL).await;
         }
+    }
+
+    async fn await_acknowledged(&self, wait: AppendWait) -> Result<(), Refusal> {
+        let outcome = wait.outcome(&self.partitions).await;
+        let outcome = outcome.ok_or_else(|| Refusal::from_code(ErrorCode::RequestTimedOut))?;
+        let refusal = |error: AppendError| Refusal::new(errors::append(&error), error.to_string());
+        outcome.map(drop).map_err(refusal)
     }
 
     async fn validate(

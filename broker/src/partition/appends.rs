@@ -129,16 +129,28 @@ fn is_retriable(error: &AppendError) -> bool {
 }
 
 impl Partitions {
-    /// Checks that a partition has room for a client's records that the broker appends itself.
-    ///
-    /// # Errors
-    /// Those of the shard's `check_room`.
-    pub(crate) fn check_room(
+    /// See [`Shard::admit`].
+    pub(crate) fn admit(
         &self,
         group: GroupId,
+        acks: Acks,
         producer: Option<ProducerId>,
     ) -> Result<(), AppendError> {
-        self.with_shard(|shard| shard.check_room(group, producer))
+        self.with_shard(|shard| shard.admit(group, acks, producer))
+    }
+
+    /// Starts a wait for the records before each offset, as [`Shard::confirm`] describes it.
+    pub(crate) fn confirm(&self, ends: &[(GroupId, Offset)], acks: Acks) -> AppendWait {
+        let wait = self.appends.borrow_mut().open(ends.iter().map(|it| it.0));
+        for (part, &(group, end)) in (0..).zip(ends) {
+            let request = wait.request;
+            let ticket = Ticket { request, part };
+            if let Err(error) = self.with_shard(|shard| shard.confirm(group, end, acks, ticket)) {
+                self.appends.borrow_mut().complete(ticket, Err(error));
+            }
+        }
+        self.work_arrived.notify_one();
+        wait
     }
 
     /// Submits batches to their partitions in order. Await the results with [`AppendWait::wait`].

@@ -5,6 +5,7 @@
 //! [`scan`] and the methods in `queries.rs`.
 
 pub(crate) mod appends;
+mod cached_ends;
 mod compaction;
 mod group_commit;
 pub(crate) mod housekeeping;

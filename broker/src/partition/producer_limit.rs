@@ -25,9 +25,9 @@ pub(super) async fn limit_producers_loop(partitions: Rc<Partitions>) {
                 Some(format!("{}-{}", spec.topic_name, spec.partition))
             });
             tracing::warn!(
-                "this node has too many producer ids, and {} has the most. It has evicted {idle} \
-                 idle ones and {oldest} of the oldest, and refused {refused} batches of new ones. \
-                 Reuse producers, or give the node more memory",
+                "this node or a follower has too many producer ids, and {} has the most here. This \
+                 node has evicted {idle} idle ones and {oldest} that did not fit at its start, and \
+                 refused {refused} batches of new ones. Reuse producers, or give the nodes more memory",
                 fullest.unwrap_or_default()
             );
             (logged, log_from) = (totals, now.after(LOG_INTERVAL));

@@ -223,7 +223,7 @@ fn topics_with_transforms_refuse_new_producers_like_plain_ones() {
     // The reserve of a partition is less than this. The requests are pipelined, so that a chain
     // gets many of them in one job.
     let producers = 1..limit / 4 / 100 + 10;
-    let refused = ErrorCode::RequestTimedOut.code();
+    let refused = ErrorCode::NotEnoughReplicas.code();
     let stored = topics.map(|topic| {
         for id in producers.clone() {
             client

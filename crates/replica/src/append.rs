@@ -8,9 +8,9 @@ use thalweg_log::disk::Disk;
 use thalweg_log::producers::{
     CheckContext, Marker, Origin, ProducerError, ProducerStates, Verdict,
 };
+use thalweg_model::Offset;
 use thalweg_model::batch::{CheckedBatch, StoredBatch};
 use thalweg_model::defect::{self, Defect};
-use thalweg_model::{Offset, ProducerId};
 
 use crate::limits::{
     COALESCE_BELOW_BYTES, COALESCED_ENTRY_BYTES_MAX, ENTRY_OFFSETS_MAX, PENDING_BYTES_MAX,
@@ -72,50 +72,45 @@ impl<D: Disk> Shard<D> {
             return Err(AppendError::Overloaded);
         }
 
-        let is_disk_full = matches!(origin, Origin::Client { .. }) && self.rejects_producers(group);
+        let stamp = batch.header().producer();
+        if origin == Origin::Derived {
+            self.admit(group, acks, stamp.map(|it| it.id))?;
+        }
+
+        let is_clients = matches!(origin, Origin::Client { .. });
+        let space = is_clients.then(|| self.check_space(group));
         let (partitions, thresholds) = (self.replicas.len(), self.disk.thresholds());
         let replica = self
             .replicas
             .get_mut(&group)
             .ok_or(AppendError::UnknownPartition)?;
-        if replica.serving().is_none() {
-            return Err(AppendError::NotLeader);
-        }
-        if replica.is_mirror() {
+        if replica.serving().is_some() && replica.is_mirror() {
             return Err(AppendError::Write("the partition is a mirror".to_owned()));
         }
-        let Role::Leader(leader) = &mut replica.role else {
-            return Err(AppendError::NotLeader);
-        };
-
-        // A sole replica does not track an ISR.
-        let in_sync = leader.in_sync.replicas.len().max(1);
-        if acks == Acks::All && in_sync < replica.spec.min_insync_replicas {
-            return Err(AppendError::NotEnoughReplicas);
-        }
+        replica.check_in_sync(acks)?;
 
         let until = ack_condition(acks, origin);
         let producers = replica.log.producers();
         if let Verdict::Duplicate { first, last, .. } = check_producer(producers, &batch, origin)? {
-            let appended = Appended {
-                base: first,
-                log_start: replica.log.log_start(),
-            };
-            self.complete_duplicate(group, until, ticket, appended, last);
+            self.complete_stored(group, until, ticket, first..last.next());
             return Ok(());
         }
 
-        if is_disk_full {
-            return Err(disk_full());
-        }
-
-        if let (Origin::Client { .. }, Some(stamp)) = (origin, batch.header().producer())
-            && !(self.producer_limit).admits(group, producers, stamp, thresholds, partitions)
+        // A client's duplicate needs no room, so these two parts of `admit` come after that check.
+        space.transpose()?;
+        if let Some(stamp) = stamp.filter(|_| is_clients)
+            && !(self.producer_limit).admits(replica, stamp, thresholds, partitions)
         {
             return Err(AppendError::Overloaded);
         }
 
-        let stored = batch.assign(leader.next_offset, leader.epoch);
+        let Role::Leader(leader) = &mut replica.role else {
+            return Err(AppendError::NotLeader);
+        };
+        let (stored, producers) = (
+            batch.assign(leader.next_offset, leader.epoch),
+            replica.log.producers(),
+        );
         if let Origin::Marker { raises_epoch } = origin {
             check_marker(producers, &stored, raises_epoch)?;
         }
@@ -140,37 +135,25 @@ impl<D: Disk> Shard<D> {
         Ok(())
     }
 
-    /// Checks that there is disk space for a client's records, and memory for their producer if it
-    /// is new. [`Self::append`] does that only for [`Origin::Client`].
-    ///
-    /// The caller answers duplicates first, and keeps a producer's later batches from overtaking a
-    /// refused one. A partition that is not served here passes, because its append is refused.
+    /// Completes a ticket once the records before `end` are committed, which write caching does not
+    /// hasten. With [`Acks::All`], they must be on `min.insync.replicas` replicas too.
     ///
     /// # Errors
-    /// The error that a client's append would get.
-    pub fn check_room(
+    /// The partition is not led here, or has too few replicas in sync. No effect follows then.
+    pub fn confirm(
         &mut self,
         group: GroupId,
-        producer: Option<ProducerId>,
+        end: Offset,
+        acks: Acks,
+        ticket: Ticket,
     ) -> Result<(), AppendError> {
-        let Some(replica) = self
-            .replicas
-            .get(&group)
-            .filter(|it| it.serving().is_some())
-        else {
-            return Ok(());
+        let replica = self.replicas.get(&group);
+        (replica.ok_or(AppendError::UnknownPartition)?).check_in_sync(acks)?;
+        let until = match acks {
+            Acks::All => AckCondition::SyncedOnMinIsr,
+            Acks::Leader | Acks::None => AckCondition::Committed,
         };
-        if self.rejects_producers(group) {
-            return Err(disk_full());
-        }
-
-        let (limit, producers) = (&mut self.producer_limit, replica.log.producers());
-        if producer.is_some_and(|id| producers.current(id).is_none())
-            && limit.is_full(producers, self.disk.thresholds(), self.replicas.len())
-        {
-            limit.totals.refused += 1;
-            return Err(AppendError::Overloaded);
-        }
+        self.complete_stored(group, Some(until), ticket, end..end);
         Ok(())
     }
 
@@ -189,30 +172,30 @@ impl<D: Disk> Shard<D> {
         waiting.any(|waiting| waiting.ticket == ticket && waiting.end <= replica.durable_end)
     }
 
-    /// Completes a duplicate batch when its original would be completed, and never earlier.
-    fn complete_duplicate(
+    /// Completes a ticket when the append of records that the log already has would be completed,
+    /// and never earlier.
+    fn complete_stored(
         &mut self,
         group: GroupId,
         until: Option<AckCondition>,
         ticket: Ticket,
-        appended: Appended,
-        last: Offset,
+        Range { start: base, end }: Range<Offset>,
     ) {
         let Some(until) = until else {
             return;
         };
 
         let replica = self.replicas.get_mut(&group).expect("the caller found it");
-        let end = last.next();
+        let log_start = replica.log.log_start();
         let is_committed = end <= replica.high_watermark;
 
         if is_committed
-            && until == AckCondition::OnMinIsr
+            && until.needs_min_isr()
             && let Role::Leader(leader) = &mut replica.role
             && leader.min_isr.is_under_replicated(end)
         {
             leader.min_isr.add_waiter(AckWaiter {
-                base: appended.base,
+                base,
                 end,
                 ticket,
                 needs_min_isr: true,
@@ -222,16 +205,12 @@ impl<D: Disk> Shard<D> {
         } else if is_committed || defect::is_on(Defect::DuplicateAckedBeforeCommit) {
             self.effects.push(Effect::Complete {
                 ticket,
-                result: Ok(appended),
+                result: Ok(Appended { base, log_start }),
             });
         } else if let Role::Leader(leader) = &mut replica.role {
-            leader.add_waiter(appended.base..end, ticket, until, false);
+            leader.add_waiter(base..end, ticket, until, false);
         }
     }
-}
-
-fn disk_full() -> AppendError {
-    AppendError::Write("the disk is full".to_owned())
 }
 
 /// When an append is acknowledged. Coordinators wait only for the commit, because they could not
@@ -241,6 +220,7 @@ fn ack_condition(acks: Acks, origin: Origin) -> Option<AckCondition> {
         (Acks::None, _) => None,
         (Acks::Leader, _) => Some(AckCondition::Durable),
         (Acks::All, Origin::Client { .. }) => Some(AckCondition::OnMinIsr),
+        (Acks::All, Origin::Derived) => Some(AckCondition::SyncedOnMinIsr),
         (Acks::All, Origin::Coordinator | Origin::Marker { .. }) => Some(AckCondition::Committed),
     }
 }
@@ -258,7 +238,7 @@ fn check_producer(
             };
             producers.check(header, &context)
         }
-        Origin::Coordinator => producers
+        Origin::Coordinator | Origin::Derived => producers
             .check_coordinated(header)
             .map(|()| Verdict::Append),
         // A marker is validated after it has its offset.
@@ -289,14 +269,16 @@ impl Leader {
     ) {
         let queue = match until {
             AckCondition::Durable => &mut self.until_durable,
-            AckCondition::Committed | AckCondition::OnMinIsr => &mut self.until_committed,
+            AckCondition::Committed | AckCondition::OnMinIsr | AckCondition::SyncedOnMinIsr => {
+                &mut self.until_committed
+            }
         };
         let at = queue.partition_point(|waiting| waiting.end <= end);
         let waiting = AckWaiter {
             base,
             end,
             ticket,
-            needs_min_isr: until == AckCondition::OnMinIsr,
+            needs_min_isr: until.needs_min_isr(),
             is_cacheable,
         };
         queue.insert(at, waiting);
@@ -360,8 +342,8 @@ impl Leader {
             if let Some((ticket, until)) = pending.waiting {
                 let header = pending.batch.header();
                 // A transaction could otherwise be committed without some of its records.
-                let is_cacheable =
-                    until != AckCondition::Committed && !header.attributes.is_transactional();
+                let is_cacheable = matches!(until, AckCondition::Durable | AckCondition::OnMinIsr)
+                    && !header.attributes.is_transactional();
                 let offsets = header.first_offset()..header.next_offset();
                 self.add_waiter(offsets, ticket, until, is_cacheable);
             }

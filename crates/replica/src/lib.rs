@@ -4,6 +4,7 @@
 //! [`Effect`]s: write a block, complete a request, wake a reader. Nothing here waits, sleeps or
 //! reads a clock.
 
+mod admission;
 mod adopted;
 mod append;
 mod block_job;

@@ -13,7 +13,7 @@ use thalweg_model::{LeaderEpoch, LogIndex, Offset, ProducerId, Timestamp};
 
 use crate::limits::{ENTRY_OFFSETS_MAX, MIRROR_GAP_MAX, MIRROR_JUMP_MAX, PENDING_BYTES_MAX};
 use crate::partition::{AckCondition, PendingBatch, Replica, Role, Unwritten};
-use crate::{Shard, Ticket};
+use crate::{Acks, AppendError, Shard, Ticket};
 
 /// The notes that begin and end mirroring. Those of `log_start.rs` have lower numbers.
 const OPEN: &[u8] = &[3];
@@ -78,6 +78,9 @@ pub enum MirrorError {
     /// The batch at this offset can never be appended.
     #[error("the batch at offset {0} {1}")]
     Invalid(Offset, &'static str),
+    /// A producer's batches would be refused too. The operation can be retried later.
+    #[error(transparent)]
+    Refused(#[from] AppendError),
     /// The disk failed.
     #[error("the log cannot be read: {0}")]
     Read(String),
@@ -151,9 +154,9 @@ impl<D: Disk> Shard<D> {
         }
     }
 
-    /// Appends batches at their own offsets, without any check of their producers. Returns whether
+    /// Appends batches at their own offsets, without any check of their sequences. Returns whether
     /// the log grows; if so, the ticket comes back in [`Effect::Complete`](crate::Effect::Complete)
-    /// when all of them are committed.
+    /// as for a producer with `acks=all`.
     ///
     /// # Errors
     /// Nothing was appended.
@@ -189,6 +192,10 @@ impl<D: Disk> Shard<D> {
             .iter()
             .try_for_each(|batch| run.push(batch))?;
         run.extend_to(mirrored.end)?;
+        if !run.batches.is_empty() {
+            let stamps = run.batches.iter().filter_map(|it| it.header().producer());
+            self.admit(group, Acks::All, stamps.map(|stamp| stamp.id))?;
+        }
         Ok(self.queue_run(group, run, Some(ticket)))
     }
 
@@ -233,7 +240,7 @@ impl<D: Disk> Shard<D> {
             let is_last = batch.header().next_offset() == run.end;
             let waiting = ticket
                 .filter(|_| is_last)
-                .map(|ticket| (ticket, AckCondition::Committed));
+                .map(|ticket| (ticket, AckCondition::SyncedOnMinIsr));
             leader.pending.push_back(PendingBatch { batch, waiting });
         }
 

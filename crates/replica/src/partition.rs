@@ -122,6 +122,14 @@ pub(crate) enum AckCondition {
     Committed,
     /// It is committed and on `min.insync.replicas` replicas.
     OnMinIsr,
+    /// The same, and write caching does not complete it earlier.
+    SyncedOnMinIsr,
+}
+
+impl AckCondition {
+    pub(crate) fn needs_min_isr(self) -> bool {
+        matches!(self, Self::OnMinIsr | Self::SyncedOnMinIsr)
+    }
 }
 
 #[derive(Debug)]

@@ -7,20 +7,23 @@
 //!   divided among all partitions, so that those with few producers are not affected.
 //! - At 300,000, leaders refuse them in those partitions too. The shares can add up to that, because
 //!   a partition keeps its states when new partitions make its share smaller.
-//! - Beyond 300,000, the oldest producers of the fullest partitions are evicted at once. It takes
-//!   states that this node does not refuse: those that it replicates or finds at a start, and those
-//!   of offset commits and transaction markers.
+//! - A node does not refuse the states that it replicates. At 500,000, the leaders of its replicas
+//!   refuse new producers for it.
+//!
+//! A running node evicts no recent producer, whose retry would be stored twice. Only a start that
+//! finds more than 600,000 states on the disk keeps just the newest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use thalweg_log::GroupId;
 use thalweg_log::disk::{Disk, Thresholds};
 use thalweg_log::producers::ProducerStates;
 use thalweg_model::batch::ProducerStamp;
-use thalweg_model::{ProducerId, Tick};
+use thalweg_model::{BrokerId, ProducerId, Tick};
 
 use crate::Shard;
+use crate::partition::Replica;
 
 /// How long a client may retry a batch: librdkafka's default delivery timeout. Java's is shorter.
 const PRODUCER_RECENT_MS: u64 = 300_000;
@@ -41,7 +44,7 @@ pub struct ProducerTotals {
     pub states: usize,
     /// States that were evicted after five idle minutes.
     pub evicted_idle: u64,
-    /// States that were evicted by their position in the log.
+    /// States that did not fit at the start, and were evicted by their position in the log.
     pub evicted_oldest: u64,
     /// Batches of new producers that were refused.
     pub refused: u64,
@@ -57,6 +60,8 @@ pub(crate) struct ProducerLimit {
     /// The first refused sequence of each producer, with its remaining checks. An entry without a
     /// producer has sequence 0, and stands for those beyond [`REFUSALS_MAX`].
     refusing: BTreeMap<(GroupId, Option<ProducerId>), (i32, u8)>,
+    /// The nodes that have reported that they can replicate no further producers.
+    crowded: BTreeSet<BrokerId>,
 }
 
 /// The states that each partition may have even when the node is at its limit.
@@ -66,32 +71,35 @@ fn reserve(thresholds: &Thresholds, partitions: usize) -> usize {
 
 impl ProducerLimit {
     /// Whether a partition has no room for another producer. The shard has `partitions` replicas.
-    pub(crate) fn is_full(
+    pub(crate) fn is_full<D: Disk>(
         &self,
-        producers: &ProducerStates,
+        replica: &Replica<D>,
         thresholds: &Thresholds,
         partitions: usize,
     ) -> bool {
-        let reserve = reserve(thresholds, partitions);
+        let (producers, reserve) = (replica.log.producers(), reserve(thresholds, partitions));
         // The last count visits every producer in flight, which a flood of refusals must not do.
         self.totals.states >= thresholds.producers_ceiling()
             || self.totals.states >= thresholds.producers_max
                 && (producers.len() > reserve || producers.len_with_assigned() > reserve)
+            || replica
+                .peers
+                .values()
+                .any(|node| self.crowded.contains(node))
     }
 
     /// Whether a leader may append a client's batch. The shard has `partitions` replicas.
-    pub(crate) fn admits(
+    pub(crate) fn admits<D: Disk>(
         &mut self,
-        group: GroupId,
-        producers: &ProducerStates,
+        replica: &Replica<D>,
         batch: ProducerStamp,
         thresholds: &Thresholds,
         partitions: usize,
     ) -> bool {
-        if producers.current(batch.id).is_some() {
+        if replica.log.producers().current(batch.id).is_some() {
             return true;
         }
-        let is_full = self.is_full(producers, thresholds, partitions);
+        let (group, is_full) = (replica.id, self.is_full(replica, thresholds, partitions));
         if is_full {
             let id = (self.refusing.len() < REFUSALS_MAX).then_some(batch.id);
             let sequence = id.map_or(0, |_| batch.base_sequence);
@@ -111,7 +119,7 @@ impl ProducerLimit {
         true
     }
 
-    /// Cuts the fullest partitions down to one size, at which all have the limit together.
+    /// Cuts the fullest partitions down to one size, at which all fit into memory together.
     pub(crate) fn evict_oldest<'a>(
         &mut self,
         partitions: impl Iterator<Item = &'a mut ProducerStates>,
@@ -121,7 +129,7 @@ impl ProducerLimit {
         partitions.sort_by_key(|producers| producers.len());
         let (mut kept, mut states) = (0, 0);
         for (remaining, producers) in (1..=partitions.len()).rev().zip(partitions) {
-            let share = thresholds.producers_max.saturating_sub(kept) / remaining;
+            let share = thresholds.producers_replicated_max().saturating_sub(kept) / remaining;
             self.totals.evicted_oldest += producers.keep_newest(share) as u64;
             kept += producers.len();
             states += producers.len_with_assigned();
@@ -131,7 +139,7 @@ impl ProducerLimit {
 }
 
 impl<D: Disk> Shard<D> {
-    /// Counts the producer states, and evicts some if there are too many. Returns the time until
+    /// Counts the producer states, and evicts idle ones if there are too many. Returns the time until
     /// the next call, which grows with the partitions so that an idle node stays idle.
     pub fn limit_producers(&mut self, now: Tick) -> Duration {
         let (limit, thresholds) = (&mut self.producer_limit, self.disk.thresholds());
@@ -162,11 +170,23 @@ impl<D: Disk> Shard<D> {
         limit.totals.states = states;
         limit.totals.fullest = fullest.map(|(_, group)| group);
 
-        if states > thresholds.producers_ceiling() {
-            let all = self.replicas.values_mut();
-            limit.evict_oldest(all.map(|replica| replica.log.producers_mut()), thresholds);
-        }
+        limit.crowded.retain(|&node| self.links.is_live(node));
         Duration::from_millis((partitions as u64 / 4).max(1_000))
+    }
+
+    /// Whether the leaders of this node's replicas must refuse new producers.
+    #[must_use]
+    pub fn is_crowded(&self) -> bool {
+        self.producer_limit.totals.states >= self.disk.thresholds().producers_replicated_max()
+    }
+
+    /// Records another node's [`Self::is_crowded`].
+    pub fn on_peer_crowded(&mut self, node: BrokerId, is_crowded: bool) {
+        if is_crowded {
+            self.producer_limit.crowded.insert(node);
+        } else {
+            self.producer_limit.crowded.remove(&node);
+        }
     }
 
     /// The counts of producer states.

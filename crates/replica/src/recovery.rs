@@ -340,7 +340,7 @@ impl<D: Disk> Recovery<'_, D> {
         let added = self.producers_of(group).saturating_sub(before);
         let (limit, thresholds) = (&mut self.producer_limit, self.disk.thresholds());
         limit.totals.states += added;
-        if added > 0 && limit.totals.states > thresholds.producers_ceiling() {
+        if added > 0 && limit.totals.states > thresholds.producers_loaded_max() {
             let all = self.groups.values_mut();
             limit.evict_oldest(all.map(|it| it.log.producers_mut()), thresholds);
         }

@@ -7,7 +7,7 @@ use thalweg_model::{BrokerId, LeaderEpoch, Tick, TopicPartition};
 use thalweg_replica::limits::RAFT_TICK_MS;
 
 use crate::node::SimNode;
-use crate::reverts::{QUORUM_WAIT_MS, run_scenario};
+use crate::reverts::run_scenario;
 use crate::run::Outcome;
 use crate::violation::Violation;
 use crate::world::{Event, World};
@@ -19,46 +19,39 @@ const STEP_MS: u64 = 3_000;
 /// then hangs while it is busy is replaced.
 #[must_use]
 pub fn keep_busy_leaders(seed: u64, replicas: u64) -> Outcome {
-    run_scenario(
-        seed,
-        QUORUM_WAIT_MS,
-        vec![Role::Combined; 3],
-        replicas,
-        |world| {
-            let before = world.leaderships();
-            for node in (1..=3).map(BrokerId) {
-                let until = world.schedule.now().after_ms(STEP_MS);
-                world.make_busy(node, until);
-                world.run_until(until.after_ms(1_000).0)?;
-                if world.leaderships() != before {
-                    let detail =
-                        format!("{before:?} became {:?} after {node}", world.leaderships());
-                    return Err(Violation::new("a busy node causes no election", detail));
-                }
+    run_scenario(seed, vec![Role::Combined; 3], replicas, |world| {
+        let before = world.leaderships();
+        for node in (1..=3).map(BrokerId) {
+            let until = world.schedule.now().after_ms(STEP_MS);
+            world.make_busy(node, until);
+            world.run_until(until.after_ms(1_000).0)?;
+            if world.leaderships() != before {
+                let detail = format!("{before:?} became {:?} after {node}", world.leaderships());
+                return Err(Violation::new("a busy node causes no election", detail));
             }
+        }
 
-            let hung = world.random_leader().unwrap_or(BrokerId(1));
-            let hangs_at = world.schedule.now().after_ms(1_000);
-            world.make_busy(hung, hangs_at);
-            world.paused.insert(hung, hangs_at.after_ms(STEP_MS));
-            world.run_until(hangs_at.after_ms(900).0)?;
-            if world
-                .nodes
-                .iter()
-                .any(|node| node.id != hung && node.considers_alive(hung))
-            {
-                return Err(Violation::new("a hung node times out", hung.to_string()));
-            }
-            world.run_until(hangs_at.after_ms(STEP_MS).0)?;
-            if world.leaderships() == before {
-                return Err(Violation::new(
-                    "a hung leader is replaced",
-                    hung.to_string(),
-                ));
-            }
-            Ok(())
-        },
-    )
+        let hung = world.random_leader().unwrap_or(BrokerId(1));
+        let hangs_at = world.schedule.now().after_ms(1_000);
+        world.make_busy(hung, hangs_at);
+        world.paused.insert(hung, hangs_at.after_ms(STEP_MS));
+        world.run_until(hangs_at.after_ms(900).0)?;
+        if world
+            .nodes
+            .iter()
+            .any(|node| node.id != hung && node.considers_alive(hung))
+        {
+            return Err(Violation::new("a hung node times out", hung.to_string()));
+        }
+        world.run_until(hangs_at.after_ms(STEP_MS).0)?;
+        if world.leaderships() == before {
+            return Err(Violation::new(
+                "a hung leader is replaced",
+                hung.to_string(),
+            ));
+        }
+        Ok(())
+    })
 }
 
 impl World {

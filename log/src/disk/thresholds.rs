@@ -51,10 +51,23 @@ impl Thresholds {
         }
     }
 
-    /// The producer states beyond which the oldest are evicted, however recent they seem.
+    /// The producer states at which a node refuses new producers in all the partitions that it leads.
     #[must_use]
     pub fn producers_ceiling(&self) -> usize {
         self.producers_max.saturating_add(self.producers_max / 2)
+    }
+
+    /// The producer states at which the leaders of a node's replicas refuse new producers too.
+    #[must_use]
+    pub fn producers_replicated_max(&self) -> usize {
+        self.producers_ceiling().saturating_add(self.producers_max)
+    }
+
+    /// The producer states that can be loaded from the disk. A running node has fewer, so more
+    /// include expired producers, or are from a run with more memory.
+    #[must_use]
+    pub fn producers_loaded_max(&self) -> usize {
+        self.producers_max.saturating_mul(3)
     }
 
     /// The capacity of the file cache: half of the descriptors.

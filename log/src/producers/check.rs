@@ -14,6 +14,9 @@ pub enum Origin {
         /// It raises its epoch with every transaction (KIP-890, version 2 of the protocol).
         raises_epoch: bool,
     },
+    /// The broker, with records that come from a client's: a transform's output, or dead letters.
+    /// They need what a client's need, but the caller has checked their sequence.
+    Derived,
     /// A local coordinator. Kafka's coordinators start every transactional batch at sequence 0, so
     /// only the epoch is checked.
     Coordinator,

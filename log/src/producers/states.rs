@@ -267,8 +267,8 @@ impl ProducerStates {
 
     /// Bounds the states while they are rebuilt from batches, which also name expired producers.
     pub(crate) fn limit_rebuild(&mut self, thresholds: &Thresholds) {
-        if self.len() > thresholds.producers_ceiling() {
-            self.keep_newest(thresholds.producers_max);
+        if self.len() > thresholds.producers_loaded_max() {
+            self.keep_newest(thresholds.producers_replicated_max());
         }
     }
 

@@ -5,7 +5,8 @@
 //! the highest timestamp, -4 the earliest local offset, -5 the last offset in tiered storage, and
 //! -6 the first not yet uploaded. A timestamp finds the first record (not batch) at or after it, in
 //! either tier. No match gives offset -1, timestamp -1 and no error.
-//! - 2: isolation level.
+//! - 2: isolation level. With write caching, `read_committed` waits for the sync of the records that
+//!   are already acknowledged.
 //! - 4: leader epochs.
 //!
 //! Not done: the request's timeout (version 10) is ignored; a lookup in tiered storage has the
@@ -13,6 +14,7 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_log::GroupId;
 use thalweg_log::partition::Removals;
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_replica::{AccessError, FoundOffset, Isolation, OffsetTarget};
@@ -39,11 +41,20 @@ async fn serve(request: ListOffsetsRequest, caller: Caller) -> ListOffsetsRespon
     } else {
         Isolation::Uncommitted
     };
+    let mut visibility = Visibility {
+        isolation,
+        unsynced: Vec::new(),
+    };
+    if isolation == Isolation::Committed && caller.kafka.partitions.has_caching() {
+        let ends = unsynced_ends(&caller, &request.topics);
+        visibility.unsynced = caller.kafka.partitions.await_synced(ends).await;
+    }
+
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         topics.push(ListOffsetsTopicResponse {
             name: topic.name.clone(),
-            partitions: partitions(&caller, topic, isolation).await,
+            partitions: partitions(&caller, topic, &visibility).await,
         });
     }
     ListOffsetsResponse {
@@ -52,11 +63,39 @@ async fn serve(request: ListOffsetsRequest, caller: Caller) -> ListOffsetsRespon
     }
 }
 
+/// Which records the lookups of a request may find.
+struct Visibility {
+    isolation: Isolation,
+    /// The partitions in which they would miss acknowledged records, because a disk hangs.
+    unsynced: Vec<GroupId>,
+}
+
+/// Whether the result for this timestamp depends on the newest records.
+fn depends_on_end(timestamp: i64) -> bool {
+    matches!(timestamp, -1 | -3 | 0..)
+}
+
+fn unsynced_ends(caller: &Caller, topics: &[ListOffsetsTopic]) -> Vec<(GroupId, Offset)> {
+    let (kafka, mut ends) = (&caller.kafka, Vec::new());
+    for topic in topics {
+        let route = kafka.cluster.route(&topic.name);
+        let partitions = topic
+            .partitions
+            .iter()
+            .filter(|it| depends_on_end(it.timestamp));
+        ends.extend(partitions.filter_map(|partition| {
+            let group = route.as_ref()?.group(partition.partition_index)?;
+            Some((group, kafka.partitions.unsynced_end(group)?))
+        }));
+    }
+    ends
+}
+
 /// One result per partition. A partition that is listed twice gets a single error.
 async fn partitions(
     caller: &Caller,
     topic: &ListOffsetsTopic,
-    isolation: Isolation,
+    visibility: &Visibility,
 ) -> Vec<ListOffsetsPartitionResponse> {
     let mut occurrences = BTreeMap::<i32, u32>::new();
     for partition in &topic.partitions {
@@ -66,7 +105,7 @@ async fn partitions(
     for partition in &topic.partitions {
         responses.push(match occurrences.remove(&partition.partition_index) {
             None => continue,
-            Some(1) => list_partition(caller, topic, partition, isolation).await,
+            Some(1) => list_partition(caller, topic, partition, visibility).await,
             Some(_) => ListOffsetsPartitionResponse {
                 error_code: ErrorCode::InvalidRequest.code(),
                 ..without_offset(partition)
@@ -90,10 +129,10 @@ async fn list_partition(
     caller: &Caller,
     topic: &ListOffsetsTopic,
     partition: &ListOffsetsPartition,
-    isolation: Isolation,
+    visibility: &Visibility,
 ) -> ListOffsetsPartitionResponse {
     let mut response = without_offset(partition);
-    match find(caller, topic, partition, isolation).await {
+    match find(caller, topic, partition, visibility).await {
         Ok(Some(found)) => {
             response.timestamp = found.timestamp.0;
             response.offset = found.offset.value();
@@ -109,11 +148,14 @@ async fn find(
     caller: &Caller,
     topic: &ListOffsetsTopic,
     partition: &ListOffsetsPartition,
-    isolation: Isolation,
+    visibility: &Visibility,
 ) -> Result<Option<FoundOffset>, ErrorCode> {
     let route = caller.kafka.cluster.route(&topic.name);
     let route = route.ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let group = route.local_group(partition.partition_index)?;
+    if visibility.unsynced.contains(&group) {
+        return Err(ErrorCode::RequestTimedOut);
+    }
     let epoch = LeaderEpoch::from_wire(partition.current_leader_epoch);
 
     let supported = |since: i16| caller.version >= since;
@@ -134,7 +176,7 @@ async fn find(
     let kafka = &caller.kafka;
     let found = kafka
         .reader
-        .find_offset(group, target, isolation, epoch)
+        .find_offset(group, target, visibility.isolation, epoch)
         .await;
     let found = found.map_err(|error| {
         if let ReadError::Access(AccessError::Log(cause)) = &error {

@@ -16,21 +16,20 @@ use thalweg_log::GroupId;
 use thalweg_log::producers::{ProducerState, RecentBatch};
 use thalweg_model::batch::{BatchHeader, CheckedBatch};
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset, Timestamp};
-use thalweg_replica::{Acks, Isolation, Origin};
+use thalweg_replica::{Acks, Appended, Origin};
 use thalweg_smartmodule_host::{OnRefusal, Session, Tally};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};
 
 use self::stateful::Stateful;
 use super::apply_chain::{self, DeadLetter, Output, OutputOptions, Transformed};
-use super::rejection::{Rejection, single_result};
+use super::rejection::{Rejection, appended, single_result};
 use super::sequences::{SequenceCheck, Sequences};
 use super::state::topic::Caches;
 use super::{Writer, dead_letters};
 use crate::cluster::TopicRoute;
 use crate::errors;
 use crate::limits::{TRANSFORM_JOB_BYTES, TRANSFORM_QUEUE_BYTES_MAX};
-use crate::partition::wait::WaitCondition;
 use crate::task::spawn_local;
 use crate::transform::topic::{OnRefused, ProduceChain, TopicTransforms};
 
@@ -480,11 +479,10 @@ impl TransformQueue {
         sequences.check(batch, state.as_ref(), writer.clock.tick())
     }
 
-    /// Refuses a producer's next batch if a plain topic would have no room for it. The log does not
-    /// check that for a chain's output, which it takes for a coordinator's batch.
+    /// Refuses a producer's next batch if the log would, and keeps its later ones from overtaking it.
     fn check_room(&self, writer: &Writer, entry: &Entry) -> Result<(), Rejection> {
         let producer = entry.header.producer().map(|stamp| stamp.id);
-        let room = writer.partitions.check_room(self.group, producer);
+        let room = writer.partitions.admit(self.group, entry.acks, producer);
         room.map_err(|error| {
             self.record_refusal(writer, entry);
             Rejection::text(errors::append(&error), error.to_string())
@@ -637,7 +635,7 @@ impl TransformQueue {
         entry.wait_state.is_appended.set(true);
         entry.reservation = None;
         // The original sequence was checked here. The log must not check the rewritten one.
-        let (batches, origin) = (vec![(self.group, batch)], Origin::Coordinator);
+        let (batches, origin) = (vec![(self.group, batch)], Origin::Derived);
         if entry.acks == Acks::None {
             let _unacknowledged = writer.partitions.append_unawaited(batches, origin);
             self.record_if_appended(writer, &entry.header);
@@ -714,48 +712,41 @@ fn thread_failed() -> Rejection {
     )
 }
 
-/// Acknowledges a duplicate batch once the output of the original is committed.
+/// Waits until the records before `end` are committed, and with `acks=all` as safe as that demands.
+async fn await_stored(
+    writer: &Writer,
+    (group, end): (GroupId, Offset),
+    acks: Acks,
+    time_limit: Duration,
+) -> Result<Appended, Rejection> {
+    let wait = writer.partitions.confirm(&[(group, end)], acks);
+    let outcome = timeout(time_limit, wait.outcome(&writer.partitions)).await;
+    appended(outcome.ok().flatten())
+}
+
+/// Acknowledges a duplicate batch once the original would be.
 async fn acknowledge_duplicate(
     writer: Rc<Writer>,
     group: GroupId,
     mut entry: Entry,
     stored: Option<RecentBatch>,
 ) {
-    let deadline = writer.clock.tick().after(entry.wait_state.remaining());
     let end = match stored {
         Some(stored) => stored.last_offset.next(),
         // The original may be uncommitted, although it is no longer among the recent batches.
         None => writer.partitions.next_offset(group).unwrap_or_default(),
     };
 
-    let result = loop {
-        let marks = match writer.partitions.marks(group, None) {
-            Ok(marks) => marks,
-            Err(error) => {
-                break Err(Rejection::text(errors::access(&error), error.to_string()));
-            }
-        };
-        if marks.high_watermark >= end {
-            let same =
-                stored.filter(|stored| stored.offset_delta == entry.header.last_offset_delta);
-            break Ok(Acknowledgement {
-                base: same.map(|stored| stored.first_offset()),
-                log_start: marks.log_start,
-            });
-        }
-        if writer.clock.tick() >= deadline {
-            break Err(Rejection::code(ErrorCode::RequestTimedOut));
-        }
-        let condition = WaitCondition {
-            groups: vec![group],
-            bytes: 1,
-            isolation: Isolation::Uncommitted,
-            deadline,
-        };
-        if !writer.partitions.wait_for_more(condition).await {
-            break Err(Rejection::code(ErrorCode::RequestTimedOut));
-        }
-    };
-
-    entry.complete(result);
+    let same = stored.filter(|stored| stored.offset_delta == entry.header.last_offset_delta);
+    let result = await_stored(
+        &writer,
+        (group, end),
+        entry.acks,
+        entry.wait_state.remaining(),
+    )
+    .await;
+    entry.complete(result.map(|appended| Acknowledgement {
+        base: same.map(|stored| stored.first_offset()),
+        log_start: appended.log_start,
+    }));
 }

@@ -10,10 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_model::{ErrorCode, LeaderEpoch, Offset, TRANSFORM_STATE_TOPIC};
-use thalweg_replica::{Isolation, Marks};
+use thalweg_replica::{Acks, Isolation, Marks};
 use thalweg_smartmodule_host::{Chain, Session, Step};
 
-use super::{Acknowledgement, Entry, TransformQueue, refuse_if_effective, thread_failed};
+use super::{
+    Acknowledgement, Entry, TransformQueue, await_stored, refuse_if_effective, thread_failed,
+};
 use crate::partition::wait::WaitCondition;
 use crate::records::read::ReadError;
 use crate::records::read::cursor::Cursor;
@@ -200,8 +202,16 @@ impl TransformQueue {
 
         // A record that was dropped as a duplicate is safe only once its original is.
         let log_start = self.await_commit(writer).await?.log_start;
+        let end = (self.group, self.log_end(writer)?.1);
         for mut entry in job.drain(..) {
-            entry.complete(Ok(Acknowledgement {
+            let mut result = Ok(());
+            if entry.acks == Acks::All {
+                let time_limit = entry.wait_state.remaining();
+                result = await_stored(writer, end, Acks::All, time_limit)
+                    .await
+                    .map(drop);
+            }
+            entry.complete(result.map(|()| Acknowledgement {
                 base: None,
                 log_start,
             }));

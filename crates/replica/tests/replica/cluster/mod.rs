@@ -1,6 +1,7 @@
 //! Tests of three nodes: elections and their latency, quiescence, the ISR, record deletion and
 //! throttling.
 
+mod admission;
 mod damaged_tail;
 mod node;
 mod pacing;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use thalweg_log::disk::SimDisk;
+use thalweg_log::disk::{SimDisk, Thresholds};
 use thalweg_log::journal::JournalOptions;
 use thalweg_log::{GroupId, LogConfig};
 use thalweg_model::batch::{BatchBuilder, BatchOptions, CheckedBatch, NewRecord};
@@ -102,8 +102,16 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn new() -> Self {
-        let nodes = (0..3).map(|at| {
-            let disk = SimDisk::new(at);
+        Self::with_producers_max([Thresholds::DEFAULT.producers_max; 3])
+    }
+
+    /// Takes each node's limit of producer states.
+    pub(crate) fn with_producers_max(limits: [usize; 3]) -> Self {
+        let nodes = (0..).zip(limits).map(|(at, producers_max)| {
+            let disk = SimDisk::new(at).with_thresholds(Thresholds {
+                producers_max,
+                ..Thresholds::DEFAULT
+            });
             Node {
                 shard: open(&disk, 7 + at, 0),
                 disk,

@@ -105,7 +105,7 @@ fn a_start_with_less_memory_keeps_the_newest_producers_and_open_transactions() {
 
         let (mut node, busy, quiet) = open(&disk, 40);
         let kept = ids(&node, busy);
-        assert!((37..=57).contains(&kept.len()), "{kept:?}");
+        assert!((97..=117).contains(&kept.len()), "{kept:?}");
         assert_eq!(kept, Vec::from_iter([0].into_iter().chain(kept[1]..200)));
         assert_eq!(ids(&node, quiet), [0, 1, 2]);
         assert_eq!(write(&mut node, busy, 199, 0), Ok(199));
@@ -165,7 +165,7 @@ fn a_leader_admits_no_producer_that_would_evict_a_recent_one() {
 }
 
 #[test]
-fn producers_that_are_not_refused_count_at_once_and_after_an_eviction() {
+fn producers_that_are_not_refused_count_at_once_and_are_not_evicted() {
     let (mut node, busy, quiet) = open(&SimDisk::new(1), 40);
     let coordinate = |node: &mut Node, group, producers: std::ops::Range<i64>| {
         for id in producers {
@@ -180,6 +180,6 @@ fn producers_that_are_not_refused_count_at_once_and_after_an_eviction() {
     node.shard.limit_producers(NOW.tick);
     node.settle();
     let kept = ids(&node, busy).len() + ids(&node, quiet).len();
-    assert_eq!(kept, 45);
+    assert_eq!(kept, 65);
     assert_eq!((before, node.shard.producer_totals().states), (65, kept));
 }

@@ -5,7 +5,8 @@
 //! first batch of a response is returned even if it exceeds the limits (KIP-74). Below `min_bytes`,
 //! the fetch waits for more data, a leader change or `max_wait_ms`. It reads up to the high
 //! watermark; `read_committed` reads up to the last stable offset and lists the aborted
-//! transactions in the response.
+//! transactions in the response. With write caching, it first waits for the sync of the records that
+//! are already acknowledged.
 //! - 7: sessions (KIP-227).
 //! - 9: leader epochs (KIP-320).
 //! - 11: a client that names its rack is redirected to a replica there if `replica.selector.class`
@@ -29,7 +30,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use thalweg_log::GroupId;
-use thalweg_model::{ErrorCode, Tick, TopicPartition};
+use thalweg_model::{ErrorCode, Offset, Tick, TopicPartition};
+use thalweg_replica::Isolation;
 use thalweg_wire::fetch::{Fetched, FetchedPartition, FetchedTopic, Piece};
 use thalweg_wire::header::RequestHeader;
 use thalweg_wire::messages::FetchRequest;
@@ -139,7 +141,12 @@ fn handle(call: Call) -> Reply {
         for requested in &mut fetch.requested {
             requested.place = LAST_PLACE;
         }
-        return Reply::later(fetch.serve_views());
+        return Reply::later(async move {
+            if fetch.kafka.partitions.has_caching() {
+                fetch.include_acknowledged(Pass::begin(&fetch)).await;
+            }
+            fetch.serve_views().await
+        });
     }
 
     let pass = Pass::begin(&fetch);
@@ -147,7 +154,7 @@ fn handle(call: Call) -> Reply {
     let elapsed = read.0 - now.0;
     fetch.kafka.metrics.fetch.read.record(elapsed);
 
-    if pass.interruption.is_some() {
+    if pass.interruption.is_some() || !fetch.unsynced_ends(&pass).is_empty() {
         return Reply::later(fetch.resume(pass));
     }
     match fetch.assess(pass.found) {
@@ -191,8 +198,34 @@ struct Shortfall {
 }
 
 impl Fetch {
-    /// Continues after the first pass was interrupted.
+    /// The partitions in which a reader of committed records has missed acknowledged ones.
+    fn unsynced_ends(&self, pass: &Pass) -> Vec<(GroupId, Offset)> {
+        if self.limits.isolation == Isolation::Uncommitted {
+            return Vec::new();
+        }
+        let found = pass.found.iter();
+        found
+            .filter_map(|it| it.unsynced_end(&self.kafka))
+            .collect()
+    }
+
+    /// Completes the first pass. If it has missed acknowledged records, this waits for their sync
+    /// and begins another.
+    async fn include_acknowledged(&self, pass: Pass) -> Pass {
+        let pass = pass.complete(self).await;
+        let ends = self.unsynced_ends(&pass);
+        if ends.is_empty() {
+            return pass;
+        }
+        drop(pass);
+        // If a disk hangs, the consumer still gets the other partitions, and fetches again.
+        self.kafka.partitions.await_synced(ends).await;
+        Pass::begin(self)
+    }
+
+    /// Continues a first pass that could not respond at once.
     async fn resume(self, pass: Pass) -> Outcome {
+        let pass = self.include_acknowledged(pass).await;
         match self.read(pass).await {
             Ok(found) => self.verify_and_finish(found).await,
             Err(shortfall) => {

@@ -157,8 +157,16 @@ impl PartitionRead {
         let is_idle = offset >= self.partition.last_stable_offset
             && self.partition.records.is_empty()
             && !self.cannot_wait()
-            && !self.is_outdated(kafka);
+            && !self.is_outdated(kafka)
+            && self.unsynced_end(kafka).is_none();
         self.group.filter(|_| is_idle)
+    }
+
+    /// The end of the acknowledged records, if the read has stopped at those that are not synced yet.
+    pub(super) fn unsynced_end(&self, kafka: &KafkaApi) -> Option<(GroupId, Offset)> {
+        let has_unstable = self.partition.last_stable_offset < self.partition.high_watermark;
+        let group = self.group.filter(|_| has_unstable && !self.has_more)?;
+        Some((group, kafka.partitions.unsynced_end(group)?))
     }
 
     /// Whether the client is sent to another replica.
