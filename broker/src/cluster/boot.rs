@@ -96,6 +96,16 @@ pub(crate) async fn boot(cluster: &Rc<Cluster>, data: &DataDir) -> Result<(), Bo
         group
     });
 
+    // The settings of a cluster's first node need not name the nodes that have joined it.
+    let members = cluster.partitions.with_shard(|shard| shard.members(group));
+    if let Some(problem) = cluster
+        .config
+        .closed_peer_listener()
+        .filter(|_| members.len() > 1)
+    {
+        return Err(BootError::NoCluster(problem.to_string()));
+    }
+
     cluster.metadata_group.set(Some(group));
     cluster.reconcile_peers();
     cluster.tick_recovery();

@@ -321,8 +321,7 @@ impl Cluster {
 
         let led = encode_leadership(vec![Led::new(partition, &leadership)]);
         for &node in self.peer_ids.borrow().iter() {
-            self.peers
-                .notify(node, subjects::LEADERSHIP_UPDATE, led.clone());
+            self.announce(node, led.clone());
         }
         // This supersedes earlier announcements of other nodes, even after this node steps down.
         self.leaders.borrow_mut().update(partition, leadership);
@@ -340,11 +339,23 @@ impl Cluster {
             Some(Led::new(partition, &leadership))
         });
         for chunk in led.collect::<Vec<_>>().chunks(LEADERSHIPS_PER_MESSAGE) {
-            self.peers.notify(
-                to,
-                subjects::LEADERSHIP_UPDATE,
-                encode_leadership(chunk.to_vec()),
-            );
+            self.announce(to, encode_leadership(chunk.to_vec()));
+        }
+    }
+
+    /// A link drops messages while its node reads too slowly. A link that is down needs no note,
+    /// because all leaderships are sent when it comes up.
+    fn announce(&self, to: BrokerId, led: Bytes) {
+        if !self.peers.notify(to, subjects::LEADERSHIP_UPDATE, led) && self.peers.is_up(to) {
+            self.missed_leaderships.borrow_mut().insert(to);
+        }
+    }
+
+    /// Announces all leaderships again to the nodes that have missed some. Without that, an idle
+    /// partition would keep an outdated ISR there for good.
+    pub(super) fn repeat_dropped_leaderships(&self) {
+        for node in self.missed_leaderships.take() {
+            self.send_leadership(node);
         }
     }
 

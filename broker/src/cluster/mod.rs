@@ -120,6 +120,8 @@ pub(crate) struct Cluster {
     last_step_down: Cell<Tick>,
     /// Partitions that this node has stopped leading and whose resignation is not announced yet.
     stepped_down: RefCell<BTreeMap<TopicPartition, LeaderAndIsr>>,
+    /// The nodes to which an announcement of a leadership could not be sent.
+    missed_leaderships: RefCell<BTreeSet<BrokerId>>,
     /// Whether this node discarded its replica of the metadata log at this start.
     has_rejoined: Cell<bool>,
     /// Whether a readiness check has found all replicas of this node in sync.
@@ -168,6 +170,7 @@ impl Cluster {
             majority_time: RefCell::default(),
             last_step_down: Cell::default(),
             stepped_down: RefCell::default(),
+            missed_leaderships: RefCell::default(),
             has_caught_up: Cell::default(),
             has_rejoined: Cell::default(),
             guard_state: rollback_guard::GuardState::default(),

@@ -60,7 +60,6 @@ pub(super) fn start(cluster: &Rc<Cluster>, directory: Uuid) {
         directory,
         incarnation: cluster.incarnation,
         stored,
-        quorum_wait_ms: cluster.config.resources().quorum_wait_ms,
         random: u16::from_be_bytes([high, low]).into(),
     };
     let machine = (cluster.partitions).with_shard(|shard| Recovery::start(shard, start, now.tick));
@@ -94,7 +93,7 @@ async fn tick_loop(cluster: Rc<Cluster>) {
             let nodes = guard.waiting()?.nodes.clone();
             // The advice changes when an awaited node starts.
             let are_running = cluster.awaited_absent().is_empty();
-            Some((nodes, guard.cause(), guard.limits(), are_running))
+            Some((nodes, guard.cause(), are_running))
         });
         let state = state.flatten();
         if Instant::now() >= warn_from && state != warned_of {

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use thalweg_cluster::node_recovery::Event;
 use thalweg_replica::Shard;
 use tokio::time::{Instant, sleep};
 
@@ -14,7 +13,6 @@ impl Cluster {
     /// Transfers the leadership of all replicated partitions, within a time limit. Returns when it
     /// began, if there was any to transfer.
     pub(crate) async fn transfer_leadership(self: &Rc<Self>) -> Option<Instant> {
-        self.on_recovery_event(Event::ShutdownBegan);
         self.await_cached_syncs().await;
         let now = self.clock.now();
         let led = self.partitions.with_shard(|shard| {

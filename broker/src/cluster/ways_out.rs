@@ -1,4 +1,4 @@
-//! Explains what the cluster waits for, until when, and which command ends the wait.
+//! Explains what the cluster waits for, and which command ends the wait.
 //!
 //! The messages name no topic, because `/readyz` shows them without authentication.
 
@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use thalweg_cli::show_time;
 use thalweg_cluster::node_recovery::{
     QUORUM_LOSS_TIMEOUT, QuorumWait, Recovery, Remedy, named, offline_remedies, stored_partitions,
 };
+use thalweg_cluster::rollback::Guard;
 use thalweg_metadata::record::Role;
-use thalweg_model::{BrokerId, Tick, Timestamp, TopicPartition};
+use thalweg_model::{BrokerId, Tick, TopicPartition};
 use tokio::time::{sleep, timeout};
 
 use super::Cluster;
@@ -57,6 +57,7 @@ pub(super) async fn watch_outage_loop(cluster: Rc<Cluster>) {
                 .map(|(id, _)| (id, before.get(&id).copied().unwrap_or(now)));
             outage.leaderless_since.replace(leaderless.collect());
         }
+        cluster.repeat_dropped_leaderships();
         sleep(OFFLINE_CHECK_INTERVAL).await;
         have_leaders_changed = timeout(Duration::ZERO, leaders_changed).await.is_ok();
     }
@@ -107,7 +108,7 @@ impl Cluster {
     /// Explains why replicas of this node do not vote, if some wait for other nodes.
     pub(super) fn describe_hold(&self) -> Option<String> {
         let waiting = self.waiting_replicas()?;
-        let (cause, limits) = self.with_guard(|guard| (guard.cause(), guard.limits()))?;
+        let cause = self.with_guard(Guard::cause)?;
         let (node, count) = (self.broker, waiting.replicas);
         let absent = self.awaited_absent();
         if absent.is_empty() {
@@ -120,20 +121,13 @@ impl Cluster {
             ));
         }
 
-        let limit = match (limits.of_all(), limits.of_metadata()) {
-            (Some(end), _) => format!("It waits until {}", self.time_of(end)),
-            (None, Some(end)) => format!(
-                "The metadata quorum waits until {}, and topics wait without a time limit",
-                self.time_of(end)
-            ),
-            (None, None) => "It waits without a time limit".to_owned(),
-        };
         let names = named(&absent);
         let learner = self.describe_learner_ahead();
         let learner = learner.map(|it| format!("; {it}")).unwrap_or_default();
         Some(format!(
             "node {node} waits for {names} with {count} of its replicas, because {cause}{learner}. \
-             Committed records may exist only on {names}: do not wipe that data. {limit}. {}",
+             Committed records may exist only on {names}: do not wipe that data. It waits without a \
+             time limit. {}",
             self.start_or_give_up(&absent)
         ))
     }
@@ -145,14 +139,6 @@ impl Cluster {
             "node {node} has entries that the running voters lack. Giving up an absent voter or \
              starting it empty discards them, and `thalweg recover` keeps them"
         ))
-    }
-
-    /// The wall-clock time of a tick, in whole seconds.
-    fn time_of(&self, tick: Tick) -> String {
-        let now = self.clock.now();
-        let remaining_ms = i64::try_from(tick.since(now.tick).as_millis()).unwrap_or(i64::MAX);
-        let seconds = now.wall.0.saturating_add(remaining_ms) / 1_000;
-        show_time(Timestamp(seconds * 1_000)).replace(".000", "")
     }
 
     /// Whether this node has been without a controller for longer than an election takes.

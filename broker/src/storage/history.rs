@@ -1,21 +1,21 @@
 //! The file in which a node records its own starts and the states that peers report (ADR 0047).
 //!
 //! ```text
-//! checksum u32 | inode u64 | creation time in nanoseconds u64 | boot id u128 | mount id u64 | the guard's bytes
+//! checksum u32 | inode u64 | birth time in nanoseconds u64, or 0 | boot id u128 | mount id u64 | the guard's bytes
 //! ```
 //!
-//! A copy of the file has another inode or creation time than those that it names. A volume that is
+//! A copy of the file has another inode or birth time than those that it names. A volume that is
 //! reverted gets another mount id, or the machine another boot id.
 
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::time::UNIX_EPOCH;
 
 use thalweg_cluster::rollback::StoredHistory;
 use thalweg_log::crc32c;
 use thalweg_platform::platform;
+
+use super::file_identity::FileIdentity;
 
 const NAME: &str = "history";
 const NEW_NAME: &str = "history.new";
@@ -28,27 +28,23 @@ fn mount_id(file: &File) -> Option<Vec<u8>> {
     Some([&boot.to_be_bytes()[..], &mount.to_be_bytes()].concat())
 }
 
-fn identity(file: &Metadata) -> Vec<u8> {
-    let created = file.created().ok();
-    let created = created.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    let nanos = created.and_then(|since| u64::try_from(since.as_nanos()).ok());
-    [file.ino(), nanos.unwrap_or(0)]
-        .map(u64::to_be_bytes)
-        .concat()
-}
-
 /// None if the file is missing or damaged. The other nodes then decide whether that is a rollback.
 pub(crate) fn read(dir: &Path) -> Option<StoredHistory> {
     let path = dir.join(NAME);
     let (content, file) = (fs::read(&path).ok()?, File::open(&path).ok()?);
-    let own = identity(&file.metadata().ok()?);
+    let own = FileIdentity::of(&file).ok()?;
 
     let (checksum, rest) = content.split_first_chunk()?;
-    let (stored_identity, bytes) = rest.split_at_checked(own.len())?;
+    let (inode, bytes) = rest.split_first_chunk()?;
+    let (birth, bytes) = bytes.split_first_chunk()?;
+    let stored = FileIdentity {
+        inode: u64::from_be_bytes(*inode),
+        birth: Some(u64::from_be_bytes(*birth)).filter(|birth| *birth != 0),
+    };
     let (mounted, bytes) = bytes.split_at_checked(MOUNT_BYTES)?;
     (u32::from_be_bytes(*checksum) == crc32c(rest)).then(|| StoredHistory {
         bytes: bytes.to_vec(),
-        is_copy: stored_identity != own,
+        is_copy: !stored.is_same(own),
         has_stayed_mounted: mount_id(&file).is_some_and(|now| now == mounted),
     })
 }
@@ -58,7 +54,9 @@ pub(crate) fn write(dir: &Path, bytes: &[u8]) -> io::Result<()> {
     let new = dir.join(NEW_NAME);
     let mut file = File::create(&new)?;
     let mounted = mount_id(&file).unwrap_or_else(|| vec![0; MOUNT_BYTES]);
-    let rest = [&identity(&file.metadata()?), &mounted, bytes].concat();
+    let own = FileIdentity::of(&file)?;
+    let identity = [own.inode, own.birth.unwrap_or(0)].map(u64::to_be_bytes);
+    let rest = [&identity.concat(), &mounted, bytes].concat();
 
     file.write_all(&[&crc32c(&rest).to_be_bytes(), &rest[..]].concat())?;
     file.sync_data()?;

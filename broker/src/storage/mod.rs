@@ -3,6 +3,7 @@
 pub(crate) mod data_dir;
 pub(crate) mod directories;
 pub(crate) mod extra_dirs;
+pub(crate) mod file_identity;
 mod foreign;
 pub(crate) mod history;
 pub(crate) mod marker;

@@ -66,7 +66,7 @@ fn waiting_nodes_explain_themselves_and_give_up_the_missing_one() {
     for text in [
         "node 1 waits for node 3",
         "because all nodes stopped uncleanly",
-        "The metadata quorum waits until 20",
+        "It waits without a time limit",
         "run `thalweg cluster give-up 3`",
     ] {
         assert!(health.contains(text), "{health}");

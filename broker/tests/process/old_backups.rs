@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use thalweg_testkit::{Member, loopback, static_quorum};
 
@@ -10,7 +11,6 @@ use crate::disasters::recover;
 use crate::harness::{Broker, eventually};
 use crate::lost_nodes::{await_serving, output};
 use crate::moves::{await_replicas, create_on};
-use crate::moving_clock::moving_clock;
 use crate::old_data::snapshots::grow_metadata_log;
 use crate::rollback::{Medium, restore, snapshot, start_no_wait, stop};
 use crate::trio::{BROKER, COMBINED, CONTROLLER, TestCluster, free_port};
@@ -60,18 +60,15 @@ pub(crate) fn assert_quarantines(nodes: &TestCluster, topics: &[(&str, &[&str])]
 }
 
 /// Three stopped nodes with the record `old`, and backups of the first two.
-fn backed_up() -> (TestCluster, [(PathBuf, PathBuf); 2]) {
+fn backed_up(medium: Medium) -> (TestCluster, [(PathBuf, PathBuf); 2]) {
     let mut nodes = TestCluster::start_roles(&[COMBINED; 3]);
     create_on(&nodes, "t", &[1, 2, 3]);
     produce(&nodes, "old");
     await_replicas(&nodes, &[1, 2, 3]);
     for node in [NEWEST, 0, 1] {
         stop(&mut nodes, node);
-        nodes.settings[node]
-            .2
-            .push("thalweg.quorum.absent.voter.wait.ms=0".to_owned());
     }
-    let backups = [0, 1].map(|node| snapshot(&nodes.settings[node].0, Medium::Files));
+    let backups = [0, 1].map(|node| snapshot(&nodes.settings[node].0, medium));
     (nodes, backups)
 }
 
@@ -89,9 +86,9 @@ fn write_and_crash(nodes: &mut TestCluster) {
     }
 }
 
-/// The backups have passed for a move to new disks, and the third node has returned.
+/// Two volumes were reverted to a clean shutdown, which nothing shows. The third node has returned.
 fn bypassed(has_rejoined_empty: bool) -> TestCluster {
-    let (mut nodes, backups) = backed_up();
+    let (mut nodes, backups) = backed_up(Medium::Volume);
     if has_rejoined_empty {
         nodes.lose_disks(&[NEWEST]);
     }
@@ -187,29 +184,29 @@ fn the_cluster_can_return_to_the_state_of_a_bypassed_node() {
     assert_eq!(nodes.records(), ["old", "new"]);
 }
 
+/// `cp` keeps the inodes of the files that it overwrites, and those may have recurred since the backup.
 #[test]
-fn backups_that_are_too_old_for_a_move_wait_for_the_newest_node() {
-    let (mut nodes, backups) = backed_up();
+fn backups_that_are_seconds_old_wait_for_the_newest_node() {
+    let (mut nodes, backups) = backed_up(Medium::Files);
     write_and_crash(&mut nodes);
-    backups.into_iter().for_each(restore);
+    let [replaced, (data, backup)] = backups;
+    restore(replaced);
+    let mut overwrite = Command::new("cp");
+    overwrite.arg("-a").arg(backup.join(".")).arg(data);
+    assert!(overwrite.status().unwrap().success());
 
-    let folder = tempfile::tempdir().unwrap();
-    let (library, moved) = (moving_clock(folder.path()), folder.path().join("seconds"));
-    fs::write(&moved, "7200").unwrap();
-    let start = |nodes: &mut TestCluster, node: usize| {
-        let (data, port, settings) = &nodes.settings[node];
-        let settings: Vec<_> = settings.iter().map(String::as_str).collect();
-        let mut command = Broker::command(data, *port, &settings);
-        command
-            .env("LD_PRELOAD", &library)
-            .env("MOVED_SECONDS_FILE", &moved);
-        nodes.running[node] = Some(Broker::spawn(command, data, *port));
-    };
-    start(&mut nodes, 0);
-    start(&mut nodes, 1);
+    for node in 0..2 {
+        start_no_wait(&mut nodes, node);
+    }
+    for node in 0..2 {
+        await_health(
+            nodes.node(node),
+            &format!("node {} waits for node 3", node + 1),
+        );
+    }
     await_health(nodes.node(0), "It waits without a time limit. Start node 3");
 
-    start(&mut nodes, NEWEST);
+    start_no_wait(&mut nodes, NEWEST);
     await_serving(&nodes);
     assert_eq!(nodes.records(), ["old", "new"]);
 }
@@ -242,12 +239,12 @@ fn a_backup_waits_for_a_node_that_an_earlier_recovery_gave_up() {
 
 /// Two brokers with a record in `earlier` and in `t`, and a controller that is restored to before
 /// `t`. `end` stops each node.
-fn restored_sole_controller(end: fn(&mut TestCluster, usize)) -> TestCluster {
+fn restored_sole_controller(medium: Medium, end: fn(&mut TestCluster, usize)) -> TestCluster {
     let mut nodes = TestCluster::start_roles(&[BROKER, BROKER, CONTROLLER]);
     create_on(&nodes, "earlier", &[1, 2]);
     cli(nodes.node(0), "produce earlier -v old");
     stop(&mut nodes, 2);
-    let backup = snapshot(&nodes.settings[2].0, Medium::Files);
+    let backup = snapshot(&nodes.settings[2].0, medium);
     nodes.start_one(2);
     create_on(&nodes, "t", &[1, 2]);
     produce(&nodes, "new");
@@ -258,7 +255,7 @@ fn restored_sole_controller(end: fn(&mut TestCluster, usize)) -> TestCluster {
 
 #[test]
 fn a_restored_sole_controller_is_recovered_from_its_brokers() {
-    let mut nodes = restored_sole_controller(stop);
+    let mut nodes = restored_sole_controller(Medium::Files, stop);
     (0..2).for_each(|node| start_no_wait(&mut nodes, node));
     await_health(nodes.node(0), "Start node 3 with its data");
     start_no_wait(&mut nodes, 2);
@@ -276,12 +273,10 @@ fn a_restored_sole_controller_is_recovered_from_its_brokers() {
     assert_eq!(nodes.records(), ["new"]);
 }
 
-/// The controller starts without its brokers, so its log gets the latest term. A recovery from all
-/// directories, which are returned, is then refused.
+/// The controller's volume is reverted. It starts without its brokers, so its log gets the latest
+/// term. A recovery from all directories, which are returned, is then refused.
 fn diverged(end: fn(&mut TestCluster, usize)) -> (TestCluster, [PathBuf; 3]) {
-    let mut nodes = restored_sole_controller(end);
-    let no_wait = "thalweg.quorum.absent.voter.wait.ms=0";
-    nodes.settings[2].2.push(no_wait.to_owned());
+    let mut nodes = restored_sole_controller(Medium::Volume, end);
     nodes.start_one(2);
     stop(&mut nodes, 2);
 

@@ -9,9 +9,9 @@ use std::time::Duration;
 use thalweg_cluster::rollback::STATUS_INTERVAL_MS;
 use thalweg_log::crc32c;
 
-use crate::disasters::configure_as_sole_voter;
 use crate::harness::{Broker, batch, eventually, eventually_within};
 use crate::http::get;
+use crate::lost_nodes::await_serving;
 use crate::metrics::MetricsPage;
 use crate::moves::{
     TrackedProducer, await_ready_with_isr, await_replicas, cluster_command, connect_any, create_on,
@@ -430,16 +430,15 @@ fn assert_waits_for_first_node(nodes: &TestCluster) {
     assert_eq!(partition(nodes).unwrap().leader_id, -1);
 }
 
-/// Starts two nodes whose metadata quorum does not wait for the first node.
+/// Starts the last two of three voters, which must not elect a controller without the first.
 fn start_without_first_node(nodes: &mut TestCluster) {
-    skip_wait_of_metadata_quorum(nodes);
-    nodes.start_some(&[1, 2]);
-}
-
-fn skip_wait_of_metadata_quorum(nodes: &mut TestCluster) {
-    for (.., settings) in &mut nodes.settings {
-        settings.push("thalweg.quorum.absent.voter.wait.ms=0".to_owned());
-    }
+    start_no_wait(nodes, RESTORED);
+    start_no_wait(nodes, BEHIND);
+    let warning = "Committed records may exist only on node 1: do not wipe";
+    assert!(eventually(
+        || cluster_command(nodes, &["health"]).contains(warning)
+    ));
+    assert!(!nodes.any_logged("Kafka Server started"));
 }
 
 #[test]
@@ -449,26 +448,27 @@ fn two_nodes_continue_after_all_three_have_crashed() {
         nodes.start_some(&[1, 2]);
     } else {
         start_without_first_node(&mut nodes);
-        assert_waits_for_first_node(&nodes);
         nodes.start_one(0);
+        await_serving(&nodes);
     }
     written.write(&nodes, 5);
     assert_eq!(nodes.records(), written.values);
 }
 
-/// All nodes lose power. Two return, and their partition waits for the first node.
+/// All nodes lose power. Two return, and wait for the first node.
 fn two_return_from_power_loss() -> (TestCluster, TrackedProducer) {
     let (mut nodes, written) = crash_all();
     nodes.settings.iter().for_each(|(data, ..)| reboot(data));
     start_without_first_node(&mut nodes);
-    assert_waits_for_first_node(&nodes);
     (nodes, written)
 }
 
 #[test]
-fn unclean_election_resumes_two_nodes_after_total_power_loss() {
+fn giving_up_the_third_resumes_two_nodes_after_total_power_loss() {
     let (mut nodes, mut written) = two_return_from_power_loss();
-    assert_eq!(elect_unclean(nodes.node(1)), [0]);
+    let given_up = cluster_command(&nodes, &["give-up", "1", "--yes"]);
+    assert!(given_up.starts_with("exit status: 0"), "{given_up}");
+    await_serving(&nodes);
     written.write(&nodes, 5);
     nodes.start_one(0);
     await_ready_with_isr(&nodes, 3);
@@ -480,6 +480,7 @@ fn third_node_may_return_empty_after_total_power_loss() {
     let (mut nodes, mut written) = two_return_from_power_loss();
     nodes.lose_disks(&[0]);
     nodes.start_one(0);
+    await_serving(&nodes);
     written.write(&nodes, 5);
     assert_eq!(nodes.records(), written.values);
 }
@@ -514,43 +515,19 @@ fn revert_to_crash_of_third_node() -> (TestCluster, TrackedProducer) {
 #[test]
 fn the_metadata_quorum_waits_although_the_only_witness_has_crashed() {
     let (mut nodes, written) = revert_to_crash_of_third_node();
-    start_no_wait(&mut nodes, RESTORED);
-    start_no_wait(&mut nodes, BEHIND);
-    let warning = "Committed records may exist only on node 1: do not wipe";
-    assert!(eventually(|| nodes.node(RESTORED).log().contains(warning)));
-
-    nodes.start_one(COMPLETE);
-    let serves = |node: &Broker| node.log().contains("Kafka Server started");
-    assert!(eventually(|| nodes.running.iter().flatten().all(serves)));
-    nodes.await_topic("later");
-    assert_eq!(nodes.records(), written.values);
-}
-
-#[test]
-fn a_partition_keeps_its_records_although_the_metadata_log_has_diverged() {
-    let (mut nodes, mut written) = revert_to_crash_of_third_node();
     start_without_first_node(&mut nodes);
-    assert_waits_for_first_node(&nodes);
-
-    start_no_wait(&mut nodes, COMPLETE);
-    assert!(eventually(
-        || nodes.any_logged("__cluster_metadata-0 has diverged")
-    ));
-    for node in 0..3 {
-        nodes.kill(node);
-    }
-    configure_as_sole_voter(&mut nodes, COMPLETE, &[COMPLETE]);
     nodes.start_one(COMPLETE);
-    nodes.start_missing();
+    await_serving(&nodes);
     nodes.await_topic("later");
-    written.write(&nodes, 1);
     assert_eq!(nodes.records(), written.values);
 }
 
-/// Returns three nodes that are down. The second is back in a time when it was the only voter of
-/// `t`, and has forgotten the records that it wrote with the first one afterwards.
+/// Returns a running controller and two brokers that are down. The second is back in a time when it
+/// was the only voter of `t`, and has forgotten the records that it wrote with the first one
+/// afterwards. The controller has crashed without saving that it saw them.
 fn revert_sole_voter() -> TestCluster {
-    let mut nodes = TestCluster::start_roles(&[COMBINED; 3]);
+    const CONTROLLING: usize = 2;
+    let mut nodes = TestCluster::start_roles(&[BROKER, BROKER, CONTROLLER]);
     create_on(&nodes, "t", &[1, 2]);
     let mut written = TrackedProducer::new(&nodes);
     written.write(&nodes, 5);
@@ -567,27 +544,35 @@ fn revert_sole_voter() -> TestCluster {
         0
     );
 
-    let volume = snapshot_as_third_node_crashes(&mut nodes);
+    nodes.node(RESTORED).signal("STOP");
+    assert!(eventually(|| nodes.node(RESTORED).is_stopped()));
+    let volume = snapshot(&nodes.settings[RESTORED].0, Medium::Volume);
+    let history = nodes.settings[CONTROLLING].0.join("history");
+    let earlier = nodes.settings[CONTROLLING].0.with_extension("history");
+    fs::hard_link(&history, &earlier).unwrap();
+    nodes.node(RESTORED).signal("CONT");
+
     nodes.start_one(COMPLETE);
     written.write(&nodes, 3);
-    nodes.kill(RESTORED);
-    nodes.kill(COMPLETE);
+    [CONTROLLING, RESTORED, COMPLETE]
+        .into_iter()
+        .for_each(|node| nodes.kill(node));
     restore(volume);
+    fs::rename(earlier, history).unwrap();
+    nodes.start_one(CONTROLLING);
     nodes
 }
 
 #[test]
 fn reverted_sole_voter_waits_for_its_min_isr_partner() {
     let mut nodes = revert_sole_voter();
-    start_without_first_node(&mut nodes);
+    nodes.start_one(RESTORED);
     assert_waits_for_first_node(&nodes);
 }
 
 #[test]
 fn reverted_sole_voter_also_waits_after_a_run_without_its_files() {
     let mut nodes = revert_sole_voter();
-    skip_wait_of_metadata_quorum(&mut nodes);
-    start_no_wait(&mut nodes, BEHIND);
     run_without_files(&mut nodes);
     nodes.start_one(RESTORED);
     assert_waits_for_first_node(&nodes);

@@ -18,6 +18,8 @@ pub struct Brokers {
     known: Vec<(BrokerId, Uuid)>,
     /// The reachable brokers.
     live: BTreeSet<BrokerId>,
+    /// How many may get new replicas.
+    uncordoned: usize,
 }
 
 impl Brokers {
@@ -33,6 +35,7 @@ impl Brokers {
         Some(Self {
             epoch,
             live,
+            uncordoned: image.uncordoned_brokers().count(),
             known: image
                 .brokers()
                 .map(|broker| (broker.id, broker.incarnation))

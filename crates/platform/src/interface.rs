@@ -6,6 +6,7 @@ use std::os::fd::BorrowedFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::os::unix::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use memmap2::MmapMut;
 use rustix::fs::{Mode, OFlags};
@@ -123,6 +124,17 @@ pub trait Platform {
     /// Makes `to` share the blocks of `from`.
     fn reflink(&self, _from: &File, _to: &File) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// When the file was created, in nanoseconds since 1970, if its file system records that.
+    fn birth_time(&self, file: &File) -> Option<u64> {
+        let created = file.metadata().ok()?.created().ok()?;
+        created
+            .duration_since(UNIX_EPOCH)
+            .ok()?
+            .as_nanos()
+            .try_into()
+            .ok()
     }
 
     /// Identifies this boot and this mount of the file's volume. `None` if the volume could go back

@@ -5,7 +5,7 @@ use thalweg_metadata::record::Role;
 use thalweg_model::BrokerId;
 
 use crate::node::Crash;
-use crate::reverts::{QUORUM_WAIT_MS, run_scenario};
+use crate::reverts::run_scenario;
 use crate::run::Outcome;
 use crate::violation::Violation;
 use crate::world::{Event, World};
@@ -16,7 +16,7 @@ const BROKERS: [BrokerId; 3] = [BrokerId(2), BrokerId(3), BrokerId(4)];
 /// A replica that is behind is elected. The others return with committed records that it lacks.
 #[must_use]
 pub fn elect_stale_replica(seed: u64) -> Outcome {
-    run_scenario(seed, QUORUM_WAIT_MS, ROLES.into(), 3, |world| {
+    run_scenario(seed, ROLES.into(), 3, |world| {
         let (stale, others) = BROKERS.split_at(1);
         world.phase(stale, &[])?;
         world.phase(others, stale)?;
@@ -29,7 +29,7 @@ pub fn elect_stale_replica(seed: u64) -> Outcome {
 /// Every replica loses its newest segment, so that none can be opened.
 #[must_use]
 pub fn elect_damaged_replica(seed: u64, replicas: u64) -> Outcome {
-    run_scenario(seed, QUORUM_WAIT_MS, ROLES.into(), replicas, |world| {
+    run_scenario(seed, ROLES.into(), replicas, |world| {
         for _ in 0..3 {
             world.phase(&[], &[])?;
         }
@@ -54,7 +54,7 @@ pub fn elect_damaged_replica(seed: u64, replicas: u64) -> Outcome {
 /// it, before the salvage.
 #[must_use]
 pub fn elect_corrupt_replica(seed: u64) -> Outcome {
-    run_scenario(seed, QUORUM_WAIT_MS, ROLES.into(), 3, |world| {
+    run_scenario(seed, ROLES.into(), 3, |world| {
         let partition = world.catalog.user_partitions()[0];
         let (survivor, others) = (BROKERS[0], &BROKERS[1..]);
         world.phase(others, &[])?;
@@ -77,7 +77,7 @@ pub fn elect_corrupt_replica(seed: u64) -> Outcome {
 /// alone rarely has that effect, so it loses its newest segment too.
 #[must_use]
 pub fn flip_bit_of_sole_voter(seed: u64) -> Outcome {
-    run_scenario(seed, QUORUM_WAIT_MS, ROLES[..3].into(), 2, |world| {
+    run_scenario(seed, ROLES[..3].into(), 2, |world| {
         let partition = world.catalog.user_partitions()[0];
         let (sole_voter, partner) = (BROKERS[0], BROKERS[1]);
         world.phase(&[], &[])?;

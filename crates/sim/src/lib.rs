@@ -73,8 +73,9 @@ pub use replacement::{replace_idle_follower, replace_replicas};
 pub use reverts::{
     elect_learner_of_restored_voter, give_up_after_blackout, give_up_beside_learner,
     give_up_partner, restore_after_blackout, restore_beside_failing_voter, restore_beside_learner,
-    restore_elected_replica, restore_sole_controller, restore_sole_voter,
-    restore_to_before_registration, return_from_blackout, revert_without_witness,
+    restore_elected_replica, restore_sole_controller, restore_sole_controller_without_witness,
+    restore_sole_voter, restore_to_before_registration, return_from_blackout,
+    revert_without_witness,
 };
 pub use run::{Outcome, Plan, run, run_with_follower_reads};
 pub use single_node::play_anomaly;

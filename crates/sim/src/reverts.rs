@@ -26,15 +26,12 @@ const FOURTH: BrokerId = BrokerId(4);
 /// Enough for elections, takeovers and catching up.
 const PHASE_US: u64 = 4_000_000;
 
-/// The default of `thalweg.quorum.absent.voter.wait.ms`, which outlasts all phases.
-pub(crate) const QUORUM_WAIT_MS: u64 = 120_000;
-
 /// The disk of a running sole voter is copied. Its partner returns, and both acknowledge more. Then
 /// both stop together, and the restored node starts first.
 #[must_use]
 pub fn restore_sole_voter(seed: u64, is_copy: bool) -> Outcome {
     let roles = vec![Role::Controller, Role::Broker, Role::Broker];
-    run_scenario(seed, QUORUM_WAIT_MS, roles, 2, |world| {
+    run_scenario(seed, roles, 2, |world| {
         world.phase(&[THIRD], &[])?;
         if world
             .node(RESTORED)
@@ -59,7 +56,7 @@ pub fn restore_sole_voter(seed: u64, is_copy: bool) -> Outcome {
 #[must_use]
 pub fn elect_learner_of_restored_voter(seed: u64, is_copy: bool) -> Outcome {
     let roles = vec![Role::Controller, Role::Broker, Role::Broker];
-    run_scenario(seed, QUORUM_WAIT_MS, roles, 2, |world| {
+    run_scenario(seed, roles, 2, |world| {
         let partition = world.catalog.user_partitions()[0];
         world.node(RESTORED).back_up();
         world.phase(&[THIRD], &[])?;
@@ -112,7 +109,7 @@ pub fn restore_sole_controller(
     status_us: u64,
 ) -> Outcome {
     let roles = vec![Role::Controller, Role::Broker, Role::Broker];
-    run_scenario(seed, QUORUM_WAIT_MS, roles, 2, |world| {
+    run_scenario(seed, roles, 2, |world| {
         world.node(FIRST).back_up();
         world.phase(&[THIRD], &[THIRD])?;
 
@@ -138,8 +135,8 @@ pub fn restore_sole_controller(
 /// All nodes lose power, and two of them return. Their disks would be the same if one had continued
 /// with the third node and been reverted, so the topic waits for that node.
 #[must_use]
-pub fn return_from_blackout(seed: u64, quorum_wait_ms: u64) -> Outcome {
-    run_scenario(seed, quorum_wait_ms, vec![Role::Combined; 3], 3, |world| {
+pub fn return_from_blackout(seed: u64) -> Outcome {
+    run_scenario(seed, vec![Role::Combined; 3], 3, |world| {
         world.phase(&[FIRST, RESTORED, THIRD], &[])?;
         world.phase_without_leader(&[RESTORED, THIRD])?;
         world.phase(&[], &[FIRST])
@@ -150,7 +147,7 @@ pub fn return_from_blackout(seed: u64, quorum_wait_ms: u64) -> Outcome {
 /// power loss. The first node then returns after all, and is awaited again after a third one.
 #[must_use]
 pub fn give_up_after_blackout(seed: u64) -> Outcome {
-    run_scenario(seed, QUORUM_WAIT_MS, vec![Role::Combined; 3], 3, |world| {
+    run_scenario(seed, vec![Role::Combined; 3], 3, |world| {
         let survivors = [RESTORED, THIRD];
         world.phase(&[FIRST, RESTORED, THIRD], &[])?;
         world.phase_without_leader(&survivors)?;
@@ -171,7 +168,7 @@ pub fn give_up_after_blackout(seed: u64) -> Outcome {
 #[must_use]
 pub fn give_up_partner(seed: u64) -> Outcome {
     let roles = vec![Role::Controller, Role::Broker, Role::Broker];
-    run_scenario(seed, QUORUM_WAIT_MS, roles, 2, |world| {
+    run_scenario(seed, roles, 2, |world| {
         world.phase(&[RESTORED, THIRD], &[])?;
         world.phase_without_leader(&[RESTORED])?;
         world.give_up_on(RESTORED, THIRD)?;
@@ -182,8 +179,8 @@ pub fn give_up_partner(seed: u64) -> Outcome {
 /// All processes are killed, and one disk is copied. That node and a second one acknowledge more,
 /// and stop. The restored node then starts with the third one, which has been down all along.
 #[must_use]
-pub fn restore_after_blackout(seed: u64, is_copy: bool, quorum_wait_ms: u64) -> Outcome {
-    run_scenario(seed, quorum_wait_ms, vec![Role::Combined; 3], 3, |world| {
+pub fn restore_after_blackout(seed: u64, is_copy: bool) -> Outcome {
+    run_scenario(seed, vec![Role::Combined; 3], 3, |world| {
         for id in [FIRST, RESTORED, THIRD] {
             world.stop(id, Crash::Kill);
         }
@@ -197,7 +194,31 @@ pub fn restore_after_blackout(seed: u64, is_copy: bool, quorum_wait_ms: u64) -> 
         world.revert(is_copy);
         world.stop(FIRST, Crash::PowerLoss);
         world.phase_without_leader(&[RESTORED, THIRD])?;
+        world.check_lasting_wait(RESTORED, FIRST)?;
         world.phase(&[], &[FIRST])
+    })
+}
+
+/// Both brokers and the only controller are stopped, and the controller's disk is copied. It then
+/// continues with one broker, and is restored from the copy while that broker is down.
+#[must_use]
+pub fn restore_sole_controller_without_witness(seed: u64) -> Outcome {
+    let roles = vec![Role::Controller, Role::Broker, Role::Broker];
+    run_scenario(seed, roles, 2, |world| {
+        world.phase(&[FIRST, RESTORED, THIRD], &[])?;
+        world.node(FIRST).back_up();
+        world.phase(&[], &[FIRST, RESTORED])?;
+
+        world.node(FIRST).expect_rollback();
+        world.phase(&[FIRST, RESTORED], &[])?;
+        world.node(FIRST).swap_with_backup(true);
+        world.restores += 1;
+        world.phase(&[], &[FIRST, THIRD])?;
+        world.check_lasting_wait(FIRST, RESTORED)?;
+
+        world.stop(FIRST, Crash::PowerLoss);
+        world.node(FIRST).swap_with_backup(true);
+        world.phase(&[], &[FIRST, RESTORED])
     })
 }
 
@@ -206,7 +227,7 @@ pub fn restore_after_blackout(seed: u64, is_copy: bool, quorum_wait_ms: u64) -> 
 /// while it waits, after which its volume has stayed mounted.
 #[must_use]
 pub fn restore_beside_learner(seed: u64) -> Outcome {
-    run_scenario(seed, 1_000, quorum_and_broker(), 3, |world| {
+    run_scenario(seed, quorum_and_broker(), 3, |world| {
         for id in [FIRST, RESTORED, THIRD, FOURTH] {
             world.stop(id, Crash::Kill);
         }
@@ -232,7 +253,7 @@ pub fn restore_beside_learner(seed: u64) -> Outcome {
 /// [`restore_beside_learner`], so they wait until the operator gives the controller up.
 #[must_use]
 pub fn give_up_beside_learner(seed: u64) -> Outcome {
-    run_scenario(seed, 1_000, quorum_and_broker(), 3, |world| {
+    run_scenario(seed, quorum_and_broker(), 3, |world| {
         let controller = world.view_of(FIRST).controller;
         let mut followers = vec![FIRST, RESTORED, THIRD];
         let at = followers.iter().position(|&id| Some(id) == controller);
@@ -257,7 +278,7 @@ pub fn give_up_beside_learner(seed: u64) -> Outcome {
 /// node reports its longer logs, but fails again before it can lead, because its disk hangs.
 #[must_use]
 pub fn restore_beside_failing_voter(seed: u64) -> Outcome {
-    run_scenario(seed, 1_000, vec![Role::Combined; 3], 3, |world| {
+    run_scenario(seed, vec![Role::Combined; 3], 3, |world| {
         world.phase(&[THIRD], &[])?;
         world.node(RESTORED).back_up();
         world.node(FIRST).back_up();
@@ -283,7 +304,7 @@ fn quorum_and_broker() -> Vec<Role> {
 /// one. Only the third node's metadata log has the restart, because its history was not saved.
 #[must_use]
 pub fn restore_to_before_registration(seed: u64) -> Outcome {
-    run_scenario(seed, QUORUM_WAIT_MS, vec![Role::Combined; 3], 3, |world| {
+    run_scenario(seed, vec![Role::Combined; 3], 3, |world| {
         world.phase(&[FIRST], &[])?;
         world.node(RESTORED).back_up();
         world.node(THIRD).back_up();
@@ -305,7 +326,7 @@ pub fn restore_to_before_registration(seed: u64) -> Outcome {
 #[must_use]
 pub fn restore_elected_replica(seed: u64, is_copy: bool) -> Outcome {
     let roles = vec![Role::Controller, Role::Broker, Role::Broker, Role::Broker];
-    run_scenario(seed, QUORUM_WAIT_MS, roles, 3, |world| {
+    run_scenario(seed, roles, 3, |world| {
         world.node(RESTORED).back_up();
         world.swarm.unclean = true;
         world.phase(&[THIRD, FOURTH], &[])?;
@@ -323,7 +344,7 @@ pub fn restore_elected_replica(seed: u64, is_copy: bool) -> Outcome {
 /// no witness knows what the third has committed with it. It restarts once more at a random moment.
 #[must_use]
 pub fn revert_without_witness(seed: u64) -> Outcome {
-    run_scenario(seed, QUORUM_WAIT_MS, vec![Role::Combined; 3], 3, |world| {
+    run_scenario(seed, vec![Role::Combined; 3], 3, |world| {
         world.node(RESTORED).back_up();
         world.network.isolate(THIRD, &[FIRST, RESTORED]);
         world.phase(&[], &[])?;
@@ -347,7 +368,6 @@ pub fn revert_without_witness(seed: u64) -> Outcome {
 /// Runs the steps while a producer writes to one topic, and then the checks of every run.
 pub(crate) fn run_scenario(
     seed: u64,
-    quorum_wait_ms: u64,
     roles: Vec<Role>,
     replicas: u64,
     steps: impl FnOnce(&mut World) -> Result<(), Violation>,
@@ -360,7 +380,6 @@ pub(crate) fn run_scenario(
         network: Network::default(),
         tiering: None,
         throttle: None,
-        quorum_wait_ms,
         stalls_per_mille: 0,
         calls_lost_percent: 0,
         clock_speedup: 1,
@@ -405,23 +424,20 @@ impl World {
         self.run_until(self.schedule.now().0 + PHASE_US)
     }
 
-    /// Starts nodes, and checks that the topic stays leaderless even if the metadata log loses
-    /// records meanwhile.
+    /// Starts nodes, and checks that the topic stays leaderless.
     fn phase_without_leader(&mut self, starting: &[BrokerId]) -> Result<(), Violation> {
         for &id in starting {
             self.schedule.after(0, Event::Start(id));
         }
 
-        let (end_us, mut has_lost_metadata) = (self.schedule.now().0 + 4 * PHASE_US, false);
+        let end_us = self.schedule.now().0 + 4 * PHASE_US;
         while self.schedule.now().0 < end_us {
             self.step()?;
-            has_lost_metadata |= std::mem::take(&mut self.has_lost_metadata);
             if self.has_leader() {
                 let rule = "a partition waits for the voter that may have more";
                 return Err(Violation::new(rule, "the topic has a leader".to_owned()));
             }
         }
-        self.has_lost_metadata = has_lost_metadata;
         Ok(())
     }
 
@@ -436,14 +452,23 @@ impl World {
         Err(Violation::new(rule, "the topic has no leader".to_owned()))
     }
 
-    /// Checks that a node tells the operator to start or give up a voter, without a time limit.
+    /// Checks that the metadata quorum still waits for an absent node minutes later.
+    fn check_lasting_wait(&mut self, id: BrokerId, absent: BrokerId) -> Result<(), Violation> {
+        self.run_until(self.schedule.now().0 + 150_000_000)?;
+        let view = self.view_of(id);
+        let awaited = (self.node(id).recovery()).map(|it| it.awaited_absent(&view));
+        if view.controller.is_none() && awaited == Some([absent].into()) {
+            return Ok(());
+        }
+        let rule = "no time ends the wait for a node that may have more";
+        Err(Violation::new(rule, format!("{id} awaits {awaited:?}")))
+    }
+
+    /// Checks that a node tells the operator to start or give up a voter.
     fn check_wait_for_learner(&mut self, id: BrokerId) -> Result<(), Violation> {
         let view = self.view_of(id);
-        let found = (self.node(id).recovery()).map(|it| {
-            let limit = it.guard().limits().of_metadata();
-            (it.awaited_absent(&view), limit)
-        });
-        if view.controller.is_none() && found == Some((&view.voters - &view.live, None)) {
+        let found = (self.node(id).recovery()).map(|it| it.awaited_absent(&view));
+        if view.controller.is_none() && found == Some(&view.voters - &view.live) {
             return Ok(());
         }
         let rule = "a learner's longer log makes the metadata quorum await the absent voter";

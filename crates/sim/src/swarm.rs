@@ -118,8 +118,6 @@ pub(crate) struct Swarm {
     pub(crate) busy_nodes: bool,
     /// Bytes per second that a leader reads for replicas that are behind.
     pub(crate) throttle: Option<u64>,
-    /// How long the metadata quorum waits for an absent voter after a power loss of all nodes.
-    pub(crate) quorum_wait_ms: u64,
     pub(crate) tiering: Option<TierSettings>,
     /// The share of bucket requests that fail.
     pub(crate) bucket_faults_percent: u64,
@@ -259,11 +257,6 @@ impl Swarm {
             pauses: false,
             busy_nodes: false,
             throttle: None,
-            quorum_wait_ms: if extra_random.percent(50) {
-                120_000
-            } else {
-                1_000
-            },
             tiering: None,
             bucket_faults_percent: 0,
             log: LogConfig {

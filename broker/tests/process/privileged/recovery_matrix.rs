@@ -134,11 +134,7 @@ impl Drill {
     fn new() -> Self {
         let mut nodes = TestCluster::prepare("controller.quorum.voters", |id| format!("{id}@"));
         for (.., settings) in &mut nodes.settings {
-            let added = [
-                "min.insync.replicas=2",
-                "thalweg.network.threads=0",
-                "thalweg.quorum.absent.voter.wait.ms=15000",
-            ];
+            let added = ["min.insync.replicas=2", "thalweg.network.threads=0"];
             settings.extend(added.map(str::to_owned));
         }
         Self {

@@ -48,8 +48,6 @@ pub struct NodeStart<'a> {
     pub incarnation: Uuid,
     /// Its history file.
     pub stored: Option<&'a StoredHistory>,
-    /// `thalweg.quorum.absent.voter.wait.ms`.
-    pub quorum_wait_ms: u64,
     /// A random number, which chooses how many terms are skipped.
     pub random: u64,
 }
@@ -73,7 +71,6 @@ impl Recovery {
         let choices = SKIPPED_TERMS.end - SKIPPED_TERMS.start;
         guard.skip_terms(SKIPPED_TERMS.start + start.random % choices);
         guard.follow_clock();
-        guard.wait_for_quorum(start.quorum_wait_ms);
         Self {
             node: start.node,
             guard,
@@ -130,7 +127,6 @@ impl Recovery {
                 actions.extend(self.on_metadata_ends(shard, follower.image(), polled));
             }
             (Event::GiveUp(nodes), _) => self.guard.give_up(nodes),
-            (Event::ShutdownBegan, _) => self.guard.begin_stop(now.tick),
             (
                 Event::TakeoverCheck
                 | Event::Review { .. }

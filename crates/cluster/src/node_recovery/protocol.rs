@@ -86,8 +86,6 @@ pub enum Event {
     MetadataEnds(MetadataEnds),
     /// An operator has given up these nodes.
     GiveUp(BTreeSet<BrokerId>),
-    /// A clean shutdown begins.
-    ShutdownBegan,
 }
 
 /// An output of the state machine. The driver performs the actions in their order.

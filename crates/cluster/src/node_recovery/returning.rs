@@ -17,19 +17,22 @@ use crate::metadata_log::{self, METADATA_PARTITION};
 use crate::reassignment::Obsolete;
 use crate::unclean::PARTITIONS_MAX;
 
-/// A starting node whose metadata log has not grown for this long, although there is a controller,
-/// cannot follow that controller.
+/// A starting node that the controller's metadata log has not reached for this long cannot follow it.
 const METADATA_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whether the metadata log of a starting node grows.
+/// The most that the time between two reviews counts towards that. A node that gets too little CPU
+/// time for its reviews gets too little for the controller's messages too.
+const REVIEW_GAP_MAX: Duration = Duration::from_secs(1);
+
+/// Whether the controller's metadata log reaches a starting node.
 #[derive(Debug, Default)]
 pub(super) struct MetadataProgress {
     end: Option<(Term, LogIndex)>,
     /// The most bytes of a snapshot that have arrived since the log has had that end.
     staged_bytes: u64,
-    /// When the log last grew, or had no reason to.
-    at: Tick,
-    is_stranded: bool,
+    reviewed_at: Tick,
+    /// For how long the log has neither grown nor had a leader.
+    stalled: Duration,
 }
 
 impl Recovery {
@@ -37,7 +40,7 @@ impl Recovery {
     /// diverged, or the controller has forgotten that this node has joined.
     #[must_use]
     pub fn is_stranded(&self) -> bool {
-        self.progress.is_stranded
+        self.progress.stalled >= METADATA_STALL_TIMEOUT
     }
 
     /// The partitions whose replicas here have diverged, if this node was given up.
@@ -58,15 +61,23 @@ impl Recovery {
         let is_behind = view.controller.is_some_and(|node| node != self.node)
             && !follower.is_current()
             && self.awaited_absent(view).is_empty();
-        let progress = &mut self.progress;
-        let own = shard.local_replica(METADATA_PARTITION);
-        let staged_bytes = own.map_or(0, |(group, _)| shard.staged_bytes(group));
-        if !is_behind || end != progress.end || staged_bytes > progress.staged_bytes {
-            (progress.end, progress.staged_bytes, progress.at) = (end, staged_bytes, now);
+        let own = shard
+            .local_replica(METADATA_PARTITION)
+            .map(|(group, _)| group);
+        let staged_bytes = own.map_or(0, |group| shard.staged_bytes(group));
+        // A slow node may have the whole log long before it has applied it.
+        let follows = own.is_some_and(|group| {
+            shard.follower_marks(group, None).is_ok() && shard.diverged().all(|it| it != group)
+        });
+
+        let (was_stranded, progress) = (self.is_stranded(), &mut self.progress);
+        let gap = now.since(std::mem::replace(&mut progress.reviewed_at, now));
+        progress.stalled += gap.min(REVIEW_GAP_MAX);
+        if !is_behind || follows || end != progress.end || staged_bytes > progress.staged_bytes {
+            (progress.end, progress.staged_bytes) = (end, staged_bytes);
+            progress.stalled = Duration::ZERO;
         }
-        let was_stranded = progress.is_stranded;
-        progress.is_stranded = progress.at.after(METADATA_STALL_TIMEOUT) <= now;
-        (progress.is_stranded && !was_stranded).then_some(Action::Report(Notice::Stranded))
+        (self.is_stranded() && !was_stranded).then_some(Action::Report(Notice::Stranded))
     }
 
     pub(super) fn replace_overruled<D: Disk>(

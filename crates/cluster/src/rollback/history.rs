@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
 use thalweg_log::GroupId;
-use thalweg_model::{BrokerId, Timestamp, Uuid};
+use thalweg_model::{BrokerId, Uuid};
 
 use super::caching::StoredScope;
 use super::hold::HoldCause;
@@ -16,9 +16,6 @@ const FORMAT: u32 = 1;
 
 /// Starts that are remembered. A node that has missed more of them is no witness.
 const STARTS_MAX: usize = 64;
-
-/// A copy of a run that ended longer ago counts as a backup, and not as a move to a new disk.
-const MOVE_MS_MAX: u64 = 3_600_000;
 
 /// A point in the history of a data directory.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -53,9 +50,6 @@ pub(super) struct Sighting {
     /// After that crash, the witness has caught up while it was in contact with these nodes.
     #[prost(int32, repeated, tag = "5")]
     met: Vec<i32>,
-    /// The witness's contacts when it shut down. Release 0.4.0 leaves them out.
-    #[prost(int32, repeated, tag = "6")]
-    left_behind: Vec<i32>,
 }
 
 impl Sighting {
@@ -68,66 +62,8 @@ impl Sighting {
     }
 }
 
-/// How long a replica waits for an absent voter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Wait {
-    None,
-    /// Long enough for a voter that is started together with this node.
-    Brief,
-    /// For `thalweg.quorum.absent.voter.wait.ms`.
-    Limited,
-    Unlimited,
-}
-
-/// The awaited nodes that only the copying of the directory has put in doubt. The original would
-/// not wait for them, so a copy that looks like a move to a new disk waits for a limited time.
-#[derive(Clone, PartialEq, prost::Message)]
-struct CopyDoubts {
-    /// The last start that the copy has.
-    #[prost(bytes = "vec", tag = "1")]
-    incarnation: Vec<u8>,
-    #[prost(int32, repeated, tag = "2")]
-    nodes: Vec<i32>,
-    /// The contacts at the end of that start.
-    #[prost(int32, repeated, tag = "3")]
-    contacts: Vec<i32>,
-    /// The nodes that had left by then, according to both this node and a witness.
-    #[prost(int32, repeated, tag = "4")]
-    departed: Vec<i32>,
-    /// Another node's directory is a copy too.
-    #[prost(bool, tag = "5")]
-    has_copied_witness: bool,
-    /// See [`History::alive_at`].
-    #[prost(int64, tag = "6")]
-    ended_at: i64,
-    /// See [`History::outlived_by`].
-    #[prost(int32, repeated, tag = "7")]
-    outlived_by: Vec<i32>,
-    /// One of those has its original disk, has not crashed, and knows of no later start.
-    #[prost(bool, tag = "8")]
-    has_intact_witness: bool,
-}
-
-impl CopyDoubts {
-    /// Notes the nodes that had left, if the witness and this node were the last to run.
-    fn compare(&mut self, witness: BrokerId, seen: &Sighting) {
-        self.has_intact_witness |= self.outlived_by.contains(&witness.0)
-            && seen.position.incarnation == self.incarnation
-            && !seen.has_crashed;
-        let ran_together = if seen.has_left {
-            !seen.left_behind.is_empty()
-        } else {
-            self.contacts.contains(&witness.0)
-        };
-        if ran_together && seen.position.incarnation == self.incarnation {
-            let had_left =
-                |node: &i32| !self.contacts.contains(node) && !seen.left_behind.contains(node);
-            self.departed = self.nodes.iter().copied().filter(had_left).collect();
-        }
-    }
-}
-
-/// The content of a node's history file.
+/// The content of a node's history file. Stored files have the tags 17 and 18, and a sighting's tag 6,
+/// so those cannot be reused.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct History {
     #[prost(uint32, tag = "1")]
@@ -172,19 +108,13 @@ pub(super) struct History {
     pending_witnesses: Vec<i32>,
     /// Present from the first start of a copy until its replicas have caught up.
     #[prost(message, optional, tag = "14")]
-    copy_doubts: Option<CopyDoubts>,
+    unsettled_copy: Option<()>,
     /// The nodes that an operator has given up, and that have not returned since.
     #[prost(int32, repeated, tag = "15")]
     pub(super) given_up: Vec<i32>,
     /// This node was given up and has returned, so the other nodes' logs overrule its own.
     #[prost(bool, tag = "16")]
     pub(super) was_given_up: bool,
-    /// The wall-clock time of the last save, in milliseconds. Release 0.4.0 leaves it out.
-    #[prost(int64, tag = "17")]
-    pub(super) alive_at: i64,
-    /// The nodes that still ran when this one began to shut down.
-    #[prost(int32, repeated, tag = "18")]
-    pub(super) outlived_by: Vec<i32>,
     /// The start before the last ended with a clean shutdown.
     #[prost(bool, tag = "19")]
     pub(super) was_stopped: bool,
@@ -279,12 +209,7 @@ impl History {
             history.pending_witnesses.clone_from(&contacts);
         }
         if is_copy {
-            history.copy_doubts = Some(history.doubts_of_copy(&contacts));
-        }
-        if let Some(doubts) = history.copy_doubts.as_mut().filter(|_| !history.is_stopped) {
-            doubts.nodes.retain(|node| !contacts.contains(node));
-        }
-        if is_copy {
+            history.unsettled_copy = Some(());
             history.awaited = history.sightings.keys().copied().collect();
             history.is_copy = true;
             // A node that was given up may have returned since the copy was made.
@@ -313,7 +238,6 @@ impl History {
         history.starts.drain(..forgotten);
         history.format = FORMAT;
         history.was_stopped = std::mem::take(&mut history.is_stopped);
-        history.outlived_by.clear();
         history
     }
 
@@ -330,47 +254,9 @@ impl History {
         self.lost_cache.iter().chain(&self.lost_cache_of_damaged)
     }
 
-    /// Whether the directory is a copy whose replicas have not caught up yet.
-    pub(super) fn is_unsettled_copy(&self) -> bool {
-        self.copy_doubts.is_some()
-    }
-
-    pub(super) fn note_copied_witness(&mut self) {
-        if let Some(doubts) = &mut self.copy_doubts {
-            doubts.has_copied_witness = true;
-        }
-    }
-
-    /// Makes a copy wait without a limit if it is too old for a move.
-    pub(super) fn check_age(&mut self, now: Timestamp) {
-        if let Some(doubts) = &mut self.copy_doubts
-            && now.0.abs_diff(doubts.ended_at) > MOVE_MS_MAX
-        {
-            doubts.nodes.clear();
-        }
-    }
-
     /// The nodes that this one has ever heard from.
     pub(super) fn known_nodes(&self) -> Vec<BrokerId> {
         self.sightings.keys().copied().map(BrokerId).collect()
-    }
-
-    fn doubts_of_copy(&self, contacts: &[i32]) -> CopyDoubts {
-        let nodes = self.sightings.keys().copied();
-        let nodes = nodes.filter(|&node| self.wait_for(BrokerId(node)) < Wait::Unlimited);
-        let last_start = self.starts.last().cloned().unwrap_or_default();
-        CopyDoubts {
-            incarnation: last_start.incarnation,
-            nodes: nodes.collect(),
-            contacts: contacts.to_vec(),
-            ended_at: self.alive_at,
-            outlived_by: if self.is_stopped {
-                self.outlived_by.clone()
-            } else {
-                Vec::new()
-            },
-            ..CopyDoubts::default()
-        }
     }
 
     fn current(&self) -> &Position {
@@ -412,10 +298,6 @@ impl History {
         }
         self.bypassed
             .retain(|&node, is_proven| *is_proven || node != witness.0);
-
-        if let Some((doubts, seen)) = self.copy_doubts.as_mut().zip(seen) {
-            doubts.compare(witness, seen);
-        }
 
         let seen = seen.filter(|seen| !seen.has_left);
         if remove_node(&mut self.awaited, witness)
@@ -463,25 +345,17 @@ impl History {
             HoldCause::RolledBack
         } else if self.lacks_start {
             HoldCause::UnknownStart
-        } else if self.is_copy || self.copy_doubts.is_some() {
+        } else if self.is_copy || self.unsettled_copy.is_some() {
             HoldCause::Copied
         } else {
             HoldCause::Crashed
         }
     }
 
-    /// The wait for a node with which this one may have committed entries that it has forgotten,
-    /// even if witnesses that also crashed are trusted.
-    pub(super) fn wait_for(&self, BrokerId(node): BrokerId) -> Wait {
-        let doubts = self.copy_doubts.as_ref();
-        match doubts.filter(|doubts| doubts.nodes.contains(&node)) {
-            _ if !self.awaited.contains(&node) => Wait::None,
-            Some(doubts) if doubts.has_copied_witness && doubts.departed.contains(&node) => {
-                Wait::Brief
-            }
-            Some(doubts) if doubts.has_copied_witness || doubts.has_intact_witness => Wait::Limited,
-            Some(_) | None => Wait::Unlimited,
-        }
+    /// Whether this node may have committed entries with `node` and forgotten them, even if
+    /// witnesses that also crashed are trusted.
+    pub(super) fn awaits(&self, node: BrokerId) -> bool {
+        self.awaited.contains(&node.0)
     }
 
     /// Whether `node` is in doubt if a witness that has crashed is trusted only about the nodes
@@ -530,7 +404,7 @@ impl History {
         self.is_cold_start &= !damaged.is_empty();
         self.is_remounted &= !damaged.is_empty();
         self.pending_witnesses.clear();
-        self.copy_doubts = None;
+        self.unsettled_copy = None;
 
         for sighting in self.sightings.values_mut().filter(|item| item.has_crashed) {
             for node in &self.contacts {
@@ -571,7 +445,6 @@ impl History {
         for (node, sighting) in &mut self.sightings {
             if self.contacts.contains(node) {
                 sighting.has_left = true;
-                sighting.left_behind.clone_from(&self.contacts);
             }
         }
     }
@@ -620,7 +493,7 @@ mod tests {
     }
 
     fn waits(history: &History) -> [bool; 2] {
-        let awaits = history.wait_for(ABSENT) != Wait::None;
+        let awaits = history.awaits(ABSENT);
         [awaits, awaits || history.awaits_strictly(ABSENT)]
     }
 
@@ -758,63 +631,18 @@ mod tests {
     }
 
     #[test]
-    fn two_copies_wait_without_a_limit_only_where_their_originals_would_wait() {
-        const COPIED: BrokerId = BrokerId(2);
-        for (is_clean, saw_it_leave, witness_saw_it_leave, expected) in [
-            (true, true, true, Wait::Brief),
-            (false, true, true, Wait::Brief),
-            (true, true, false, Wait::Limited),
-            (true, false, true, Wait::Limited),
-            (true, false, false, Wait::Limited),
-            (false, false, false, Wait::Unlimited),
-        ] {
-            let (mut first, mut witness) = (running(), History::start(None, id(0), id(5), 1));
-            witness.record_sighting(COPIED, first.position(10));
-            for (history, other, has_left) in [
-                (&mut first, WITNESS, saw_it_leave),
-                (&mut witness, COPIED, witness_saw_it_leave),
-            ] {
-                let contacts = [other].into_iter().chain((!has_left).then_some(ABSENT));
-                history.set_contacts(&contacts.collect());
-                if is_clean {
-                    history.stop();
-                }
-            }
-
-            let mut second = restart(&first, true, 2, 11);
-            second.apply_witness_report(WITNESS, restart(&witness, true, 6, 2).sighting(COPIED));
-            assert_eq!(second.wait_for(ABSENT), Wait::Unlimited);
-            second.note_copied_witness();
-            assert_eq!(second.wait_for(ABSENT), expected);
-
-            // Neither a restart nor another copy shortens the wait.
-            assert_eq!(restart(&second, false, 3, 12).wait_for(ABSENT), expected);
-            second.stop();
-            assert!(restart(&second, true, 3, 12).wait_for(ABSENT) >= expected);
-        }
-    }
-
-    #[test]
-    fn a_single_copy_continues_only_soon_after_a_shutdown_that_an_intact_node_saw() {
-        for (is_clean, was_seen, has_crashed, minutes, expected) in [
-            (true, true, false, 59, Wait::Limited),
-            (true, true, false, 61, Wait::Unlimited),
-            (true, true, true, 0, Wait::Unlimited),
-            (true, false, false, 0, Wait::Unlimited),
-            (false, true, false, 0, Wait::Unlimited),
-        ] {
+    fn a_copy_waits_however_it_was_stopped_and_whatever_restarts_follow() {
+        for is_clean in [true, false] {
             let mut first = running();
-            first.outlived_by.extend(was_seen.then_some(WITNESS.0));
             first.is_stopped = is_clean;
-            let sighting = Sighting {
-                has_crashed,
-                ..seen(first.position(10))
-            };
-
             let mut second = restart(&first, true, 2, 11);
-            second.apply_witness_report(WITNESS, Some(&sighting));
-            second.check_age(Timestamp(minutes * 60_000));
-            assert_eq!(second.wait_for(ABSENT), expected);
+            second.apply_witness_report(WITNESS, Some(&seen(first.position(10))));
+            assert!(second.awaits(ABSENT));
+            second.stop();
+            for is_copy in [false, true] {
+                let third = restart(&second, is_copy, 3, 12);
+                assert!(third.awaits(ABSENT) && third.cause() == HoldCause::Copied);
+            }
         }
     }
 

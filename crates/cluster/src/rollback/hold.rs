@@ -1,11 +1,6 @@
-//! Why a node's replicas wait, and for how long.
+//! Why a node's replicas wait.
 
 use std::fmt;
-
-use thalweg_model::Tick;
-
-/// The end of a wait that has no time limit.
-pub(super) const NEVER: Tick = Tick(u64::MAX);
 
 /// Why a node may have lost entries that it had acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,26 +32,5 @@ impl fmt::Display for HoldCause {
             Self::LostCache => "it stopped uncleanly, and may have lost its write cache",
             Self::LongerLog => "its volume was mounted anew, and the running voters lack entries that a node has reported",
         })
-    }
-}
-
-/// When the current waits end by themselves.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HoldLimits {
-    pub(super) metadata: Option<Tick>,
-    pub(super) all: Option<Tick>,
-}
-
-impl HoldLimits {
-    /// When the metadata log stops waiting. `None` if it does not wait, or has no limit.
-    #[must_use]
-    pub fn of_metadata(self) -> Option<Tick> {
-        self.metadata.filter(|&end| end != NEVER)
-    }
-
-    /// When the last replica stops waiting. `None` if one has no limit.
-    #[must_use]
-    pub fn of_all(self) -> Option<Tick> {
-        self.all.filter(|&end| end != NEVER)
     }
 }

@@ -29,9 +29,8 @@ use thalweg_replica::{DamagedReplica, DiskProblem, Shard};
 
 use self::caching::CachePermits;
 pub use self::history::StoredHistory;
-use self::history::{History, Position, Sighting, Wait};
-use self::hold::NEVER;
-pub use self::hold::{HoldCause, HoldLimits};
+use self::history::{History, Position, Sighting};
+pub use self::hold::HoldCause;
 use self::survey::{Response, Responses, Survey};
 pub use self::terms::{term_after_restore, term_of_clock, term_of_election};
 use crate::Follower;
@@ -64,13 +63,7 @@ const REFRESH_MS: u64 = 1_000;
 /// How often the history is saved while other nodes only write more blocks.
 const SAVE_INTERVAL_MS: u64 = 2_000;
 
-/// How often it is saved without a change, so that a copy shows its age.
-const IDLE_SAVE_INTERVAL_MS: u64 = 600_000;
-
-/// A node that was heard this recently counts as running when this one begins to shut down.
-const RUNNING_MS: u64 = 1_000;
-
-/// Sent to every other node with the heartbeats.
+/// Sent to every other node with the heartbeats. A node of 0.6.0 sends the tag 7, which is ignored.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Status {
     /// The sender's position. It overwrites the receiver's sighting, so it is omitted until the
@@ -92,9 +85,6 @@ pub struct Status {
     /// The sender knows that it was given up.
     #[prost(bool, required, tag = "6")]
     was_given_up: bool,
-    /// The sender has started from a copy of its directory, and has not caught up since.
-    #[prost(bool, tag = "7")]
-    is_copy: bool,
     /// Present if the sender has voted without the receiver, and true once it is proven that the
     /// sender was rolled back.
     #[prost(bool, optional, tag = "8")]
@@ -105,6 +95,9 @@ pub struct Status {
     /// Always true. Without it, a node of release 0.6.0 stops caching writes.
     #[prost(bool, tag = "10")]
     can_cache_writes: bool,
+    /// See [`Shard::is_crowded`].
+    #[prost(bool, tag = "11")]
+    is_crowded: bool,
 }
 
 const DISK_PROBLEMS: [DiskProblem; 3] =
@@ -178,8 +171,6 @@ pub struct Guard {
     trusted: BTreeSet<GroupId>,
     /// See [`Self::skip_terms`].
     skipped_terms: u64,
-    /// See [`Self::wait_for_quorum`].
-    limited_wait_ends: Tick,
     /// Sole voters that were released in their stored terms.
     released_alone: BTreeSet<GroupId>,
     /// Whether every witness has crashed too; `None` before the first one reports.
@@ -188,7 +179,6 @@ pub struct Guard {
     /// replicas.
     return_ends: Tick,
     waiting: Waiting,
-    limits: HoldLimits,
     /// The metadata is current, and no replica is held or behind.
     is_settled: bool,
     /// This is the first run since a recovery that gave up nodes.
@@ -253,12 +243,10 @@ impl Guard {
             owes_response: BTreeMap::new(),
             trusted: BTreeSet::new(),
             skipped_terms: 0,
-            limited_wait_ends: now,
             released_alone: BTreeSet::new(),
             have_witnesses_crashed: None,
             return_ends: now.after_ms(RESPONSE_TIMEOUT_MS),
             waiting: Waiting::default(),
-            limits: HoldLimits::default(),
             is_settled: false,
             follows_recovery: false,
             responders: BTreeMap::new(),
@@ -290,10 +278,10 @@ impl Guard {
             is_starting: false,
             given_up: self.history.given_up.clone(),
             was_given_up: self.history.was_given_up,
-            is_copy: self.history.is_unsettled_copy(),
             bypass: self.history.bypassed.get(&to.0).copied(),
             keeps_conflicts: self.has_saved_keeping(),
             can_cache_writes: true,
+            is_crowded: shard.is_crowded(),
         }
     }
 
@@ -322,6 +310,7 @@ impl Guard {
             .zip(DISK_PROBLEMS)
             .find(|&(code, _)| code == status.disk_problem);
         shard.on_peer_disk_problem(from, disk_problem.map(|(_, disk_problem)| disk_problem));
+        shard.on_peer_crowded(from, status.is_crowded);
 
         let is_first = self.last_status.insert(from, now).is_none();
         let is_proof = is_first
@@ -340,9 +329,6 @@ impl Guard {
             self.history.is_cold_start &= self.follows_cold_start || !sighting.is_firsthand();
         }
 
-        if status.is_copy {
-            self.history.note_copied_witness();
-        }
         self.compare_given_up((from, &status), is_proof, now);
         self.compare_bypass(from, &status, now);
         if let Some(position) = status.position {
@@ -363,13 +349,6 @@ impl Guard {
     /// the clock's term if it bypasses a node, or if all volumes may have been reverted.
     pub fn follow_clock(&mut self) {
         self.follows_clock = true;
-    }
-
-    /// After a power loss of all nodes, makes the metadata quorum wait this long for an absent
-    /// voter. Topics wait without a limit, but an unclean election for them needs a controller.
-    /// It also limits the wait of copies whose originals would not have waited.
-    pub fn wait_for_quorum(&mut self, wait_ms: u64) {
-        self.limited_wait_ends = self.started.after_ms(wait_ms);
     }
 
     /// Handles the response to one of [`Actions::requests`].
@@ -421,12 +400,6 @@ impl Guard {
             .filter(|_| !self.history.is_rolled_back())
     }
 
-    /// Until when the replicas of [`Self::waiting`] wait.
-    #[must_use]
-    pub fn limits(&self) -> HoldLimits {
-        self.limits
-    }
-
     /// The replicas that were released although some voters had not responded, because nothing
     /// showed a rollback.
     pub fn trusted(&self) -> impl Iterator<Item = GroupId> {
@@ -442,7 +415,6 @@ impl Guard {
         now: Now,
     ) -> Actions {
         self.latest = now;
-        self.history.check_age(now.wall);
         let requests = match follower {
             Some(follower) => self.release(shard, follower, now),
             None => Vec::new(),
@@ -471,17 +443,9 @@ impl Guard {
         }
     }
 
-    /// Notes which nodes see the beginning of a clean shutdown.
-    pub(crate) fn begin_stop(&mut self, now: Tick) {
-        let heard = self.last_status.iter();
-        let running = heard.filter(|(_, at)| now < at.after_ms(RUNNING_MS));
-        self.history.outlived_by = running.map(|(node, _)| node.0).collect();
-    }
-
     /// The history to save at the end of a clean shutdown.
     pub fn stop(&mut self) -> Vec<u8> {
         self.history.stop();
-        self.history.alive_at = self.latest.wall.0;
         self.history.encode_to_vec()
     }
 
@@ -491,7 +455,6 @@ impl Guard {
             let has_failed = *saved == History::default();
             let has_witness = self.last_status.len() > self.saving_witnesses.len();
             is_late && *saved != self.history
-                || now >= at.after_ms(IDLE_SAVE_INTERVAL_MS)
                 || !has_failed && (has_witness || self.history.differs_beyond_blocks(saved))
         });
         if self.is_saving || !is_due {
@@ -499,7 +462,6 @@ impl Guard {
         }
 
         self.is_saving = true;
-        self.history.alive_at = self.latest.wall.0;
         self.saving = Some((self.history.clone(), now));
         self.saving_witnesses = self.last_status.keys().copied().collect();
         (self.cache_permits).on_save_started(self.history.cache_scope.as_ref());
@@ -528,7 +490,7 @@ impl Guard {
             is_rolled_back: self.history.is_rolled_back(),
             ..Waiting::default()
         };
-        (self.limits, self.awaits_cached) = (HoldLimits::default(), false);
+        self.awaits_cached = false;
         (self.awaits_restored, self.awaits_longer_log) = (false, false);
         self.learner_ahead = None;
         // For each node: the partitions to query, and whether a response about one is still
@@ -589,19 +551,10 @@ impl Guard {
             is_settled = false;
             let awaited = self.awaited(&survey, now.tick);
             for &node in &awaited {
-                let end = Some(self.wait_end(node, &survey));
                 self.awaits_cached |= self.may_have_lost_cached(node, &survey);
                 self.awaits_restored |= self.history.was_restored_while_damaged(group);
                 self.awaits_longer_log |= survey.may_have_more.contains(&node);
                 self.learner_ahead = self.learner_ahead.or(survey.learner_ahead);
-                if is_metadata {
-                    self.limits.metadata = self.limits.metadata.max(end);
-                }
-                self.limits.all = self.limits.all.max(end);
-                if self.history.awaits_strictly(node) {
-                    // Some replicas of topics are not surveyed until the metadata is current.
-                    self.limits.all = Some(NEVER);
-                }
             }
             waiting.replicas += usize::from(!awaited.is_empty());
             waiting.nodes.extend(awaited);
@@ -632,31 +585,18 @@ impl Guard {
         self.due_requests(queries, now.tick)
     }
 
-    /// When a replica stops waiting for an absent node.
-    fn wait_end(&self, node: BrokerId, survey: &Survey<'_>) -> Tick {
-        let is_strict = self.history.awaits_strictly(node) || self.doubts_sole_voter(survey);
-        let wait = if self.is_given_up(node) {
-            Wait::None
-        } else if self.is_copied_sole_controller(survey) {
-            Wait::Brief
-        } else if self.history.is_rolled_back()
+    /// Whether a replica waits for an absent node. No time ends that: only the node's return does,
+    /// or an operator who gives it up.
+    fn must_await(&self, node: BrokerId, survey: &Survey<'_>) -> bool {
+        let may_have_more = self.history.is_rolled_back()
+            || self.history.awaits(node)
+            || self.history.awaits_strictly(node)
             || self.history.has_missed_survey(survey.group)
+            || self.is_copied_sole_controller(survey)
+            || self.doubts_sole_voter(survey)
             || self.may_have_lost_cached(node, survey)
-            || survey.may_have_more.contains(&node)
-            || is_strict && survey.partition != METADATA_PARTITION
-        {
-            Wait::Unlimited
-        } else if is_strict {
-            self.history.wait_for(node).max(Wait::Limited)
-        } else {
-            self.history.wait_for(node)
-        };
-        match wait {
-            Wait::None => Tick(0),
-            Wait::Brief => (self.started.after_ms(RESPONSE_TIMEOUT_MS)).min(self.limited_wait_ends),
-            Wait::Limited => self.limited_wait_ends,
-            Wait::Unlimited => NEVER,
-        }
+            || survey.may_have_more.contains(&node);
+        may_have_more && !self.is_given_up(node)
     }
 
     /// Compares all logs, also the learners', before a volume that may have been reverted does without
@@ -724,8 +664,8 @@ impl Guard {
         survey.is_alone() && survey.needs_partner && is_in_doubt
     }
 
-    /// Whether the replica is the only voter of the metadata log, and may be from a backup. Brokers
-    /// that are started with it get the time to prove that.
+    /// Whether the replica is the only voter of the metadata log, and may be from a backup. Only the
+    /// other nodes' logs can show that.
     fn is_copied_sole_controller(&self, survey: &Survey<'_>) -> bool {
         survey.partition == METADATA_PARTITION
             && survey.is_alone()
@@ -737,7 +677,7 @@ impl Guard {
     /// The nodes that a replica waits for because of a rollback, rather than after an ordinary
     /// start.
     fn awaited(&self, survey: &Survey<'_>, now: Tick) -> Vec<BrokerId> {
-        let awaits = |&node: &BrokerId| now < self.wait_end(node, survey);
+        let awaits = |&node: &BrokerId| self.must_await(node, survey);
         // After a leader's shutdown, the other voters' next reports usually cover its last one.
         let has_just_left = |node: &BrokerId| {
             survey.may_have_more.contains(node)
@@ -777,8 +717,7 @@ impl Guard {
             && !is_rolled_back
             && !self.doubts_sole_voter(survey)
             && !self.is_copied_sole_controller(survey);
-        let can_do_without =
-            |node| may_trust && (needs_none || now.tick >= self.wait_end(node, survey));
+        let can_do_without = |node| may_trust && (needs_none || !self.must_await(node, survey));
 
         let is_late = now.tick >= self.started.after_ms(RESPONSE_TIMEOUT_MS);
         let is_excused = |&node| can_do_without(node) && (is_late || !shard.is_node_live(node));

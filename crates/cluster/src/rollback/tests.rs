@@ -3,16 +3,15 @@
 
 use prost::Message;
 use thalweg_log::GroupId;
-use thalweg_model::{BrokerId, Timestamp, Uuid};
+use thalweg_model::{BrokerId, Uuid};
 
-use super::history::{History, Wait};
+use super::history::History;
 use super::{HoldCause, StoredHistory};
 
 const ABSENT: BrokerId = BrokerId(1);
 const WITNESS: BrokerId = BrokerId(3);
 const DAMAGED: GroupId = GroupId(7);
 const HEALTHY: GroupId = GroupId(8);
-const SAVED_AT_MS: i64 = 1_800_000_000_000;
 
 /// The broker writes a checksum and the identity of the file before the history.
 const HEADER_BYTES: usize = 44;
@@ -27,28 +26,27 @@ fn start(name: &str) -> History {
         has_stayed_mounted: true,
     };
     let [directory, incarnation] = [2, 99].map(|byte| Uuid::from_bytes([byte; 16]));
-    let mut history = History::start(Some(&stored), directory, incarnation, 100);
-    history.check_age(Timestamp(SAVED_AT_MS));
+    let history = History::start(Some(&stored), directory, incarnation, 100);
     assert_eq!(history.known_nodes(), [ABSENT, WITNESS], "{name}");
     history
 }
 
 #[test]
 fn waits_for_an_absent_node_are_still_pending() {
-    for (name, cause, wait, is_strict) in [
-        ("stopped", HoldCause::Crashed, Wait::None, false),
-        ("caching", HoldCause::Crashed, Wait::Unlimited, false),
-        ("crashed", HoldCause::Crashed, Wait::Unlimited, false),
-        ("power-loss", HoldCause::Crashed, Wait::None, true),
-        ("copied", HoldCause::Copied, Wait::Unlimited, false),
-        ("moved", HoldCause::Copied, Wait::Limited, false),
-        ("all-moved", HoldCause::Copied, Wait::Brief, false),
-        ("unknown-start", HoldCause::UnknownStart, Wait::None, true),
-        ("rolled-back", HoldCause::RolledBack, Wait::Unlimited, true),
+    for (name, cause, awaits, is_strict) in [
+        ("stopped", HoldCause::Crashed, false, false),
+        ("caching", HoldCause::Crashed, true, false),
+        ("crashed", HoldCause::Crashed, true, false),
+        ("power-loss", HoldCause::Crashed, false, true),
+        ("copied", HoldCause::Copied, true, false),
+        ("moved", HoldCause::Copied, true, false),
+        ("all-moved", HoldCause::Copied, true, false),
+        ("unknown-start", HoldCause::UnknownStart, false, true),
+        ("rolled-back", HoldCause::RolledBack, true, true),
     ] {
         let history = start(name);
         assert_eq!(history.cause(), cause, "{name}");
-        assert_eq!(history.wait_for(ABSENT), wait, "{name}");
+        assert_eq!(history.awaits(ABSENT), awaits, "{name}");
         assert_eq!(history.awaits_strictly(ABSENT), is_strict, "{name}");
         // Only the witness of `moved` has an original disk that shows the end of the copied run.
         let is_in_doubt = is_strict || matches!(name, "copied" | "all-moved");

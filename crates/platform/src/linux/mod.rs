@@ -136,6 +136,16 @@ impl Platform for Native {
         Ok(ioctl_ficlone(to, from)?)
     }
 
+    /// With musl, the standard library does not call `statx`, and never reports this time.
+    fn birth_time(&self, file: &File) -> Option<u64> {
+        let found = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::BTIME).ok()?;
+        let time = (found.stx_mask & StatxFlags::BTIME.bits() != 0).then_some(found.stx_btime)?;
+        let nanos = u64::try_from(time.tv_sec)
+            .ok()?
+            .checked_mul(1_000_000_000)?;
+        nanos.checked_add(time.tv_nsec.into())
+    }
+
     fn mount_id(&self, file: &File) -> Option<(u128, u64)> {
         let kind = i128::from(fstatfs(file).ok()?.f_type);
         let found = statx(file, "", AtFlags::EMPTY_PATH, UNIQUE_MOUNT_ID).ok()?;

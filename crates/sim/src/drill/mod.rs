@@ -33,7 +33,6 @@ pub use self::scripts::{
 };
 use crate::network::Network;
 use crate::node::SimNode;
-use crate::reverts::QUORUM_WAIT_MS;
 use crate::run::{Outcome, outcome};
 use crate::swarm::Swarm;
 use crate::trace::Trace;
@@ -88,16 +87,13 @@ pub fn run_drill(seed: u64, traced: bool) -> DrillOutcome {
 
 fn draw_swarm(random: &mut Random, roles: Vec<Role>, caches_writes: bool) -> Swarm {
     let nodes = roles.len() as u64;
+    // The recorded seeds include this draw.
+    random.percent(50);
     Swarm {
         is_drill: true,
         roles,
         operators: 1,
         cache_limits: CacheLimits::of(None, None).filter(|_| caches_writes),
-        quorum_wait_ms: if random.percent(50) {
-            QUORUM_WAIT_MS
-        } else {
-            1_000
-        },
         network: Network {
             delay_us_max: random.between(1, 10) * 1_000,
             ..Network::default()

@@ -150,7 +150,8 @@ pub fn recover_beside_follower_of_restored(seed: u64) -> DrillOutcome {
         drill.stop(RESTORED, false)?;
         drill.stop(INTACT, false)?;
 
-        drill.restore(RESTORED, true);
+        // A copy would wait for the other node. Nothing tells a revert from a restart.
+        drill.restore(RESTORED, false);
         drill.start(&[follower, RESTORED].into())?;
         drill.await_state("the restored controller continues", |it| {
             it.serving().contains(&follower)

@@ -164,8 +164,7 @@ impl Drill {
         }
         if is_clean {
             self.note(format_args!("{id} shuts down"));
-            let now = self.world.schedule.now();
-            self.world.node(id).begin_shutdown(now);
+            self.world.node(id).begin_shutdown();
             self.pass(50)?;
             let now = self.world.schedule.now();
             self.world.node(id).transfer_leaderships(now);

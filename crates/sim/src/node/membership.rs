@@ -73,8 +73,6 @@ pub(super) struct NodeProfile {
     pub(super) throttle: Option<u64>,
     /// Set if user topics have write caching.
     pub(super) cache_limits: Option<CacheLimits>,
-    /// `thalweg.quorum.absent.voter.wait.ms`.
-    pub(super) quorum_wait_ms: u64,
     /// `replica.lag.time.max.ms`, unless it is the default.
     pub(super) lag_ms_max: Option<u64>,
     /// The disk may hold replicas of topics whose deletion was trimmed from the metadata log.

@@ -240,7 +240,6 @@ impl SimNode {
                 tiering: swarm.tiering,
                 throttle: swarm.throttle,
                 cache_limits: swarm.cache_limits,
-                quorum_wait_ms: swarm.quorum_wait_ms,
                 lag_ms_max: swarm.production.then_some(crate::isr::LAG_MS_MAX),
                 was_restored: false,
                 discarded_replica: None,

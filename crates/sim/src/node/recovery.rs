@@ -64,7 +64,6 @@ impl Running {
             directory: profile.directory,
             incarnation,
             stored: profile.history.as_ref(),
-            quorum_wait_ms: profile.quorum_wait_ms,
             random: self.random.clone().roll(),
         };
         self.recovery = Some(RecoveryDriver {

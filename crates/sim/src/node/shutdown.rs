@@ -1,13 +1,11 @@
 //! The steps of a node's clean shutdown, in the broker's order.
 
-use thalweg_cluster::node_recovery::Event;
 use thalweg_model::Tick;
 
 use super::SimNode;
 
 impl SimNode {
-    pub(crate) fn begin_shutdown(&mut self, at: Tick) {
-        self.on_recovery_event(Event::ShutdownBegan, at);
+    pub(crate) fn begin_shutdown(&mut self) {
         if let Some(running) = &mut self.running {
             running.shard.stop_caching();
         }

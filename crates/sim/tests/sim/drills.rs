@@ -142,9 +142,14 @@ fn a_given_up_node_is_not_elected_after_a_revert_that_no_witness_has_proven() {
 
 #[test]
 fn a_recovery_reuses_no_replica_id_of_the_history_that_it_discards() {
-    for seed in [750_001_260, 750_001_413] {
-        assert_passes_with(seed, &["follows ChooseHistory", "are recovered"]);
-    }
+    let seeds = [750_001_260, 750_001_413];
+    search("a recovery chooses a history", seeds, |seed| {
+        let outcome = run_drill(seed, true).outcome;
+        assert_eq!(outcome.violation, None, "seed {seed}");
+        let choice = outcome.trace.text().split_once("follows ChooseHistory");
+        eprintln!("XX {seed} {}", choice.is_some());
+        choice.is_some_and(|(_, rest)| rest.contains("are recovered"))
+    });
 }
 
 #[test]

@@ -4,8 +4,9 @@
 use thalweg_sim::{
     Outcome, elect_learner_of_restored_voter, give_up_after_blackout, give_up_beside_learner,
     give_up_partner, restore_after_blackout, restore_beside_failing_voter, restore_beside_learner,
-    restore_elected_replica, restore_sole_controller, restore_sole_voter,
-    restore_to_before_registration, return_from_blackout, revert_without_witness,
+    restore_elected_replica, restore_sole_controller, restore_sole_controller_without_witness,
+    restore_sole_voter, restore_to_before_registration, return_from_blackout,
+    revert_without_witness,
 };
 
 use crate::situation::search;
@@ -58,12 +59,12 @@ fn replica_restored_to_before_its_unclean_election_becomes_a_follower() {
 
 #[test]
 fn copied_files_without_a_witness_wait_for_the_absent_voter() {
-    assert_keeps_all(&restore_after_blackout(1, true, 0));
+    assert_keeps_all(&restore_after_blackout(1, true));
 }
 
 #[test]
 fn topic_waits_for_the_absent_voter_after_a_blackout() {
-    let outcome = return_from_blackout(1, 1_000);
+    let outcome = return_from_blackout(1);
     assert_eq!(outcome.violation, None);
     assert!(!outcome.has_unwitnessed_loss);
     assert!(outcome.acknowledged > 50, "{}", outcome.acknowledged);
@@ -71,16 +72,12 @@ fn topic_waits_for_the_absent_voter_after_a_blackout() {
 
 #[test]
 fn a_reverted_volume_without_any_witness_waits_for_the_absent_voter() {
-    assert_keeps_all(&restore_after_blackout(1, false, 120_000));
+    assert_keeps_all(&restore_after_blackout(1, false));
 }
 
-/// The metadata quorum continues, as Kafka's does, and loses the registrations of the last starts.
 #[test]
-fn a_topic_waits_longer_than_the_metadata_quorum() {
-    let outcome = restore_after_blackout(1, false, 1_000);
-    assert_eq!(outcome.violation, None);
-    assert_eq!(outcome.partitions_given_up, 0);
-    assert!(outcome.has_unwitnessed_loss);
+fn a_copy_of_the_only_controller_waits_for_an_absent_broker() {
+    assert_keeps_all(&restore_sole_controller_without_witness(1));
 }
 
 /// Seed 812000074 once produced this case.
