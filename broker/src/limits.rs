@@ -245,6 +245,10 @@ pub(crate) const WRITE_SLICES_MAX: usize = 64;
 /// for more than a day.
 pub(crate) const FETCH_WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
 
+/// How long a `read_committed` request waits for the sync of cached records. Clients give up on a
+/// request after 30 s.
+pub(crate) const CACHED_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// A fetch session that is unused for this long may be evicted: Kafka's default.
 pub(crate) const FETCH_SESSION_IDLE: Duration = Duration::from_secs(120);
 
@@ -466,6 +470,9 @@ pub(crate) const TRANSFORM_JOB_BYTES: usize = 1 << 20;
 /// The minimum time between two of the controller's comparisons of the bucket with the tiered
 /// topics.
 pub(crate) const TIER_COMPARE_PAUSE: Duration = Duration::from_millis(50);
+
+/// How much longer than two task intervals a starting node waits for the owner of its objects.
+pub(crate) const TIER_CLAIM_MARGIN: Duration = Duration::from_secs(1);
 
 /// Concurrent segment uploads to tiered storage. Each is read, scanned and sent by one thread.
 pub(crate) const TIER_UPLOADS_AT_ONCE: usize = 2;

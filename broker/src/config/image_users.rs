@@ -63,20 +63,24 @@ pub(super) fn apply(
     for listener in listeners.iter().filter(|_| !has_jaas_file) {
         let name = &listener.bound.name;
         let users = if *name == internal { &all } else { &clients };
+        let own = inter_broker.first().filter(|_| *name == internal);
+        let own = own.map(|&user| own_options(user)).unwrap_or_default();
         let options: Vec<_> = users
             .iter()
             .map(|(name, password)| option(&format!("user_{name}"), password))
             .collect();
-        let key = format!(
-            "listener.name.{}.plain.sasl.jaas.config",
-            name.to_ascii_lowercase()
-        );
-        set_default(
-            settings,
-            &key,
-            &format!("PlainLoginModule required {};", options.join(" ")),
-            CLIENTS,
-        );
+        let key = |mechanism| {
+            format!("listener.name.{name}.{mechanism}.sasl.jaas.config").to_ascii_lowercase()
+        };
+        let plain = format!("PlainLoginModule required {own} {};", options.join(" "));
+        set_default(settings, &key("plain"), &plain, CLIENTS);
+        for mechanism in ["scram-sha-256", "scram-sha-512"]
+            .into_iter()
+            .filter(|_| !own.is_empty())
+        {
+            let scram = format!("ScramLoginModule required {own};");
+            set_default(settings, &key(mechanism), &scram, INTER_BROKER);
+        }
     }
 
     let enabled = settings.list(ENABLED);
@@ -130,7 +134,7 @@ fn redpanda_user(environment: &[(String, String)]) -> Result<Option<InitialUser>
 
 /// Enables only the nodes' own mechanism, so that PLAIN between nodes does not admit the clients'
 /// SCRAM users.
-fn set_controller(settings: &mut Settings, (name, password): User<'_>) {
+fn set_controller(settings: &mut Settings, user: User<'_>) {
     let mechanism = settings
         .get("sasl.mechanism.controller.protocol")
         .unwrap_or_default()
@@ -141,11 +145,7 @@ fn set_controller(settings: &mut Settings, (name, password): User<'_>) {
     } else {
         "ScramLoginModule"
     };
-    let jaas = format!(
-        "{module} required {} {};",
-        option("username", name),
-        option("password", password)
-    );
+    let jaas = format!("{module} required {};", own_options(user));
 
     for listener in controller_names(settings) {
         let key = |key: &str| format!("listener.name.{listener}.{key}").to_ascii_lowercase();
@@ -198,6 +198,15 @@ fn set_default(settings: &mut Settings, key: &str, value: &str, [variable, _]: [
     if settings.given(key).is_none() {
         settings.set(key, value, Origin::Environment(variable.to_owned()));
     }
+}
+
+/// The JAAS options with which a node signs in.
+fn own_options((name, password): User<'_>) -> String {
+    format!(
+        "{} {}",
+        option("username", name),
+        option("password", password)
+    )
 }
 
 fn option(key: &str, value: &str) -> String {

@@ -47,7 +47,7 @@ use classes::UnsupportedClasses;
 pub(crate) use error::ConfigError;
 pub(crate) use link_sources::read_client_file;
 pub(crate) use listeners::Listener;
-use node_security::Unprotected;
+use node_security::{Protection, Unprotected};
 pub(crate) use report::ConfigReport;
 pub(crate) use streams::StreamsSettings;
 pub(crate) use support::SUPPORT;
@@ -60,10 +60,11 @@ use thalweg_metadata::config::{ConfigLayers, ConfigResource, StaticConfigs};
 use thalweg_metadata::record::Role;
 use thalweg_metadata::start::{
     DATA_DEFAULT, EdgeSettings, FLUVIO_DEFAULT_LISTENERS, FluvioListeners, HttpSettings,
-    InitialTopic, METRICS_LISTENER, MetricsListener, Origin, QuorumSettings, ResourceSettings,
-    Seed, Settings, TelemetrySettings, TieredSettings, cross_check, edge_settings,
-    fluvio_listeners, http_settings, initial_topics, io_uring_enabled, metrics_listener,
-    network_threads, quorum_settings, resource_settings, role, telemetry_settings, tiered_settings,
+    InitialTopic, METRICS_LISTENER, MetricsListener, Origin, Problem, QuorumSettings,
+    ResourceSettings, Seed, Settings, TelemetrySettings, TieredSettings, cross_check,
+    edge_settings, fluvio_listeners, http_settings, initial_topics, io_uring_enabled,
+    metrics_listener, network_threads, quorum_settings, resource_settings, role,
+    telemetry_settings, tiered_settings,
 };
 use thalweg_model::BrokerId;
 
@@ -95,6 +96,9 @@ pub(crate) struct BrokerConfig {
     /// The listener for other nodes.
     peer_listener: Option<Listener>,
     node_security: NodeSecurity,
+    /// Why the node starts without its controller listener.
+    closed_peer_listener: Option<Problem>,
+    is_secured: bool,
     metrics: Option<MetricsListener>,
     http: HttpSettings,
     http_certificates: Option<Certificates>,
@@ -285,20 +289,21 @@ impl BrokerConfig {
             problems.extend(found);
             QuorumSettings::default()
         });
+        let needs_login =
+            !security.is_empty() && security.values().all(ListenerSecurity::needs_login);
         let mut closed = None;
-        let node_security =
-            node_security::load(&settings, &quorum, jaas_file).unwrap_or_else(|reason| {
-                match reason {
-                    Unprotected::Fatal(problem) => problems.push(problem),
-                    Unprotected::Closed(problem) => closed = Some(problem),
-                }
-                quorum = QuorumSettings::default();
-                NodeSecurity::default()
-            });
-        let role = role(&settings);
-        security.extend(node_security::for_clients(
-            &settings, &quorum, role, jaas_file,
-        ));
+        let protection = node_security::load(&settings, &quorum, needs_login, jaas_file);
+        let protection = protection.unwrap_or_else(|reason| {
+            match reason {
+                Unprotected::Fatal(problem) => problems.push(problem),
+                Unprotected::Closed(problem) => closed = Some(problem),
+            }
+            quorum = QuorumSettings::default();
+            Protection::default()
+        });
+        let (role, node_security) = (role(&settings), protection.nodes);
+        security.extend(protection.admins);
+        let is_controller_guarded = node_security.authenticates() || protection.is_trusted;
 
         let first_topics = initial_topics(&settings).unwrap_or_else(|problem| {
             problems.push(problem);
@@ -362,7 +367,7 @@ impl BrokerConfig {
         report
             .notices
             .extend(unapplied::notices(&settings, &all_listeners));
-        report.notices.extend(closed.map(|problem| {
+        report.notices.extend(closed.as_ref().map(|problem| {
             format!("the controller listener stays closed, so no node can join: {problem}")
         }));
         if authorizer
@@ -372,12 +377,12 @@ impl BrokerConfig {
             let notice = "an authorizer is configured without super.users, so no principal can create the first ACL";
             report.notices.push(notice.to_owned());
         }
-        let is_secured = authorizer.is_some()
+        let is_partly_secured = authorizer.is_some()
             || listeners
                 .iter()
                 .any(|listener| listener.protocol.has_tls || listener.protocol.has_login);
-        if is_secured && peer_listener.is_some() && !node_security.authenticates() {
-            let notice = "the controller listener has no TLS or SASL, so ACLs do not protect it: any process that reaches it can join the cluster";
+        if is_partly_secured && peer_listener.is_some() && !is_controller_guarded {
+            let notice = "a listener for clients needs no login, so the controller listener needs none either: any process that reaches it can join the cluster, whatever the ACLs say";
             report.notices.push(notice.to_owned());
         }
 
@@ -397,6 +402,8 @@ impl BrokerConfig {
             quorum,
             peer_listener,
             node_security,
+            closed_peer_listener: closed,
+            is_secured: needs_login || role == Role::Controller && is_controller_guarded,
             metrics,
             http,
             http_certificates,
@@ -443,6 +450,17 @@ impl BrokerConfig {
     /// How nodes authenticate each other.
     pub(crate) fn node_security(&self) -> &NodeSecurity {
         &self.node_security
+    }
+
+    /// Whether every listener for Kafka clients needs a login. A dedicated controller has none, and
+    /// goes by the protection of its controller listener.
+    pub(crate) fn is_secured(&self) -> bool {
+        self.is_secured
+    }
+
+    /// Why the configured controller listener is not opened, if it cannot be protected.
+    pub(crate) fn closed_peer_listener(&self) -> Option<&Problem> {
+        self.closed_peer_listener.as_ref()
     }
 
     /// The authorizer, if authorization is enabled.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::Router;
 use bytes::BytesMut;
 use futures_util::future::BoxFuture;
-use thalweg_api::{Audited, Credentials, Identity, Node, Policy, Schemas};
+use thalweg_api::{Audited, Credentials, Identity, Logins, Node, Policy, Schemas};
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::acl::{Acls, CLUSTER_NAME, Requester};
 use thalweg_metadata::config::{ConfigLayers, StaticConfigs};
@@ -20,7 +20,7 @@ use tokio::time::{sleep, sleep_until};
 
 use super::{Exporter, LISTENER};
 use crate::cluster::Cluster;
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, Listener};
 use crate::kafka::local::LocalClient;
 use crate::limits::CONTROLLER_TIMEOUT;
 use crate::memory::MemoryLimit;
@@ -245,7 +245,17 @@ fn policy(config: &BrokerConfig) -> Policy {
         AnonymousHttp::Always => (true, true),
     };
 
+    let has_tls = |listener: &Listener| listener.protocol.has_tls;
+    let logins = if !authenticates && config.authorizer().is_none() {
+        Logins::OnlyIfNeeded
+    } else if config.is_secured() && config.listeners().iter().all(has_tls) {
+        Logins::OnlyWithTls
+    } else {
+        Logins::Always
+    };
+
     Policy {
+        logins,
         anonymous_on_loopback,
         anonymous_elsewhere: anonymous_remote,
         hosts: advertised.chain(http.hosts.iter().cloned()).collect(),

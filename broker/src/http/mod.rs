@@ -18,9 +18,10 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use rustls::ServerConfig;
+use thalweg_metadata::start::AnonymousHttp;
 use tokio::sync::{mpsc, oneshot};
 
-use self::exporter::Body;
+use self::exporter::{Body, Names};
 pub(crate) use self::exporter::{Exporter, push_metrics};
 use self::server::Socket;
 use crate::config::BrokerConfig;
@@ -34,7 +35,7 @@ const LISTENER: &str = "HTTP";
 /// A handler's request to the shard thread.
 #[derive(Debug)]
 enum Query {
-    Metrics(Body),
+    Metrics(Names, Body),
     /// Gets an immediate reply, which shows that the shard thread is not stuck.
     Live(oneshot::Sender<()>),
     /// The reply is the node's problems, or why it is not ready. If the flag is set, a full disk
@@ -95,6 +96,18 @@ fn bind_metrics(config: &BrokerConfig) -> anyhow::Result<Option<Socket>> {
     }
 }
 
+/// What `/metrics` shows to a scraper without credentials. A node without the API has no way to
+/// sign in, so its ACLs do not matter.
+fn public_names(config: &BrokerConfig, has_api: bool) -> Names {
+    let is_opened = config.http().anonymous_access == AnonymousHttp::Always
+        && !(has_api && config.authorizer().is_some());
+    if config.is_secured() && !is_opened {
+        Names::Withheld
+    } else {
+        Names::Shown
+    }
+}
+
 /// Starts the listeners. Until [`Http::serve`], only the metrics and the probes respond.
 pub(crate) fn start(exporter: Exporter) -> anyhow::Result<Http> {
     let exporter = Rc::new(exporter);
@@ -129,7 +142,8 @@ pub(crate) fn start(exporter: Exporter) -> anyhow::Result<Http> {
     if !sockets.is_empty() {
         let (sender, mut queries) = mpsc::channel(METRICS_REQUESTS_MAX);
         let for_routes = sender.clone();
-        let router = move || routes::routers(&for_routes, api);
+        let names = public_names(&exporter.config, api.is_some());
+        let router = move || routes::routers(&for_routes, names, api);
         server::start(sockets, router, sender).context("cannot start the HTTP thread")?;
         spawn_local(async move {
             while let Some(query) = queries.recv().await {
@@ -155,7 +169,9 @@ async fn respond(exporter: Rc<Exporter>, query: Query) {
     };
 
     let is_delivered = match query {
-        Query::Metrics(mut body) => exporter::write(&exporter, &mut body).await.is_ok(),
+        Query::Metrics(names, mut body) => {
+            exporter::write(&exporter, names, &mut body).await.is_ok()
+        }
         Query::Live(sender) => sender.send(()).is_ok(),
         Query::Ready(accepts_full_disk, sender) => {
             let readiness = exporter.cluster.readiness(accepts_full_disk).await;

@@ -3,18 +3,20 @@
 use std::convert::Infallible;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, Uri, header};
-use axum::middleware::map_response;
-use axum::response::Response;
+use axum::middleware::{Next, from_fn_with_state, map_response};
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio::sync::{Semaphore, mpsc};
 
-use super::{Body, Query, query};
+use super::{Body, Names, Query, query};
 use crate::limits::METRICS_REQUESTS_MAX;
 
 type Queries = State<mpsc::Sender<Query>>;
 type Failure = (StatusCode, String);
+
+const METRICS: &str = "/metrics";
 
 static PAGES: Semaphore = Semaphore::const_new(METRICS_REQUESTS_MAX);
 
@@ -25,9 +27,11 @@ pub(super) struct Routers {
     pub(super) added: Router,
 }
 
-/// `api` builds the routes of the API, which include those that it is given.
+/// `public` is what a scraper without credentials gets. `api` builds the routes of the API, which
+/// include those that it is given.
 pub(super) fn routers(
     queries: &mpsc::Sender<Query>,
+    public: Names,
     api: Option<impl FnOnce(Router) -> Router>,
 ) -> Routers {
     let as_text = |routes: Router<_>| {
@@ -35,7 +39,8 @@ pub(super) fn routers(
             .route_layer(map_response(plain_text))
             .with_state(queries.clone())
     };
-    let metrics = as_text(Router::new().route("/metrics", get(metrics)));
+    let page =
+        |names| as_text(Router::new().route(METRICS, get(move |queries| metrics(queries, names))));
     let probes = as_text(
         Router::new()
             .route("/livez", get(live))
@@ -47,18 +52,29 @@ pub(super) fn routers(
     let Some(api) = api else {
         let routes = "not found; the routes are /metrics, /livez and /readyz\n";
         let all = probes
-            .merge(metrics)
+            .merge(page(public))
             .fallback(async move || (StatusCode::NOT_FOUND, routes));
         return Routers {
             metrics: all.clone(),
             added: all,
         };
     };
-    let added = probes.merge(api(metrics.clone()));
-    Routers {
-        metrics: metrics.merge(added.clone()),
-        added,
+    let added = probes.merge(api(page(Names::Shown)));
+    let metrics = match public {
+        Names::Shown => page(public).merge(added.clone()),
+        Names::Withheld => added
+            .clone()
+            .layer(from_fn_with_state(queries.clone(), serve_anonymous_scraper)),
+    };
+    Routers { metrics, added }
+}
+
+/// A request for the metrics that has credentials goes on to the API, which checks them.
+async fn serve_anonymous_scraper(queries: Queries, request: Request, next: Next) -> Response {
+    if request.uri().path() != METRICS || request.headers().contains_key(header::AUTHORIZATION) {
+        return next.run(request).await;
     }
+    plain_text(metrics(queries, Names::Withheld).await.into_response()).await
 }
 
 async fn plain_text(mut response: Response) -> Response {
@@ -71,10 +87,10 @@ async fn plain_text(mut response: Response) -> Response {
     response
 }
 
-async fn metrics(State(queries): Queries) -> Result<axum::body::Body, Failure> {
+async fn metrics(State(queries): Queries, names: Names) -> Result<axum::body::Body, Failure> {
     let permit = PAGES.acquire().await;
     let (sender, mut pieces) = mpsc::channel(1);
-    let sent = queries.send(Query::Metrics(Body(sender))).await;
+    let sent = queries.send(Query::Metrics(names, Body(sender))).await;
     sent.map_err(|_closed| stopping())?;
     let stream = futures_util::stream::poll_fn(move |context| {
         let _held = &permit;

@@ -16,6 +16,7 @@ pub(crate) mod local;
 mod mutation_quota;
 mod pipeline;
 mod request_quota;
+mod revocation;
 pub(crate) mod rights;
 mod session;
 mod stalled_producer;
@@ -23,6 +24,8 @@ mod throttle_field;
 
 use std::cell::RefCell;
 use std::rc::Rc;
+
+use tokio::sync::Notify;
 
 use self::api::records::fetch::session::Sessions;
 use self::api::telemetry::instances::Instances;
@@ -87,6 +90,7 @@ pub(crate) struct KafkaApi {
     quotas: Quotas,
     connections: Connections,
     replays: RefCell<ReplayCache>,
+    credentials_changed: Notify,
     awaited_commits: stalled_producer::AwaitedCommits,
     listings: listings::Queues,
     /// `socket.request.max.bytes`, or what the memory limit allows.
@@ -117,6 +121,7 @@ impl KafkaApi {
             quotas: Quotas::new(clients, controller),
             connections: Connections::default(),
             replays: RefCell::default(),
+            credentials_changed: Notify::new(),
             awaited_commits: stalled_producer::AwaitedCommits::default(),
             listings: listings::Queues::default(),
             request_bytes_max: (env.config.socket_request_max_bytes())
@@ -128,6 +133,7 @@ impl KafkaApi {
     pub(crate) fn start(self: &Rc<Self>) {
         api::transactions::inter_broker::listen(self);
         local::listen(self);
+        spawn_local(revocation::watch_credentials(Rc::clone(self)));
         spawn_local(connection_limits::follow_settings(Rc::clone(self)));
     }
 

@@ -19,6 +19,7 @@ use super::connection_limits::Slot;
 use super::dispatch::{perform, receive};
 use super::inspect::Inspection;
 use super::pipeline::Pipeline;
+use super::revocation::revoked;
 use super::stalled_producer::SILENCE_MAX;
 use crate::limits::{APPENDS_WAITING_BYTES_HIGH, REQUESTS_IN_FLIGHT_MAX};
 use crate::metrics::RequestStamp;
@@ -54,10 +55,11 @@ pub(super) async fn serve(
     slot: Option<&Slot>,
 ) {
     client.has_sendfile = stream.sendfile_socket().is_some();
+    let peer = Rc::new(client);
     let mut session = Session {
         slot,
         kafka: Rc::clone(&kafka),
-        peer: Rc::new(client),
+        peer: Rc::clone(&peer),
         connection: Channel::new(&kafka.network, stream),
         replies: VecDeque::new(),
         waiting: None,
@@ -68,6 +70,7 @@ pub(super) async fn serve(
     let _registration = kafka.network.drain().register();
     let end = tokio::select! {
         biased;
+        () = revoked(&kafka, &peer) => CloseReason::Refused(format!("the credentials of {} were removed", peer.login.principal())),
         end = session.run() => end,
         () = Slot::evicted(slot) => CloseReason::Refused("max.connections exceeded".to_owned()),
     };

@@ -17,6 +17,7 @@ use thalweg_model::{Now, Tick};
 use super::kerberos::{self, Acceptor, ReplayCache};
 use super::listener_settings::ListenerSettings;
 use super::offered::Offered;
+use super::stored_credential::StoredCredential;
 use super::token_validator::TokenValidator;
 
 /// The JAAS login module of each mechanism.
@@ -186,6 +187,8 @@ pub(crate) trait Users {
     /// The SCRAM keys and the owner of the delegation token with this id. `None` if it is unknown
     /// or expired.
     fn delegate(&self, mechanism: Mechanism, id: &str) -> Option<(ScramKeys, TokenOwner)>;
+    /// Whether the credential is still valid.
+    fn is_valid(&self, credential: &StoredCredential) -> bool;
     /// A random SCRAM nonce.
     fn nonce(&self) -> String;
     /// The Kerberos authenticators that this node has accepted.
@@ -264,6 +267,8 @@ pub(crate) struct Authentication {
     previous: RefCell<Option<(Identity, Tick)>>,
     /// The mechanism of the latest attempt, and the user that the client has named in it.
     attempt: RefCell<Option<(Offered, Option<Rc<str>>)>>,
+    /// The credential of the last successful attempt, if the cluster stores it.
+    credential: RefCell<Option<StoredCredential>>,
 }
 
 /// The reason that a SaslHandshake request is rejected.
@@ -332,6 +337,16 @@ impl Authentication {
             return Rc::from(ANONYMOUS);
         }
         self.principal()
+    }
+
+    /// Whether the listener has SASL.
+    pub(crate) fn has_sasl(&self) -> bool {
+        self.sasl.is_some()
+    }
+
+    /// The credential that the client has signed in with, if the cluster stores it.
+    pub(crate) fn credential(&self) -> Option<StoredCredential> {
+        self.credential.borrow().clone()
     }
 
     /// The names of the enabled mechanisms.
@@ -479,11 +494,18 @@ impl Authentication {
                     mechanism: Some(mechanism.into()),
                     is_delegate: delegate.is_some(),
                 };
+                let credential = match delegate {
+                    Some(_) => StoredCredential::Token(name),
+                    None => StoredCredential::Scram(mechanism, name),
+                };
+                // The keys are from the start of the exchange, which a client can prolong.
+                if !users.is_valid(&credential) {
+                    return Err(SaslError::Credentials);
+                }
                 let expiry_ms = delegate.map(|token| token.expiry_ms);
-                Ok((
-                    self.complete(identity, expiry_ms, users)?,
-                    response.into_bytes(),
-                ))
+                let state = self.complete(identity, expiry_ms, users)?;
+                self.credential.replace(Some(credential));
+                Ok((state, response.into_bytes()))
             }
             State::TokenRejected => Err(SaslError::Token),
             State::Initial | State::Authenticated(_) | State::Failed => Err(SaslError::Credentials),

@@ -183,7 +183,6 @@ impl Certificates {
     }
 
     /// Whether clients must present a certificate.
-    #[cfg(feature = "http-api")]
     pub(crate) fn authenticates_clients(&self) -> bool {
         self.tls_settings.clients == ClientCertificates::Required
     }

@@ -13,6 +13,7 @@ mod offered;
 pub(crate) mod passwords;
 mod quotas;
 pub(crate) mod scram;
+pub(crate) mod stored_credential;
 mod token_validator;
 
 use std::collections::BTreeMap;
@@ -38,6 +39,14 @@ pub(crate) struct ListenerSecurity {
     pub(crate) certificates: Option<Certificates>,
     /// `None` without SASL.
     pub(crate) sasl: Option<Rc<SaslSettings>>,
+}
+
+impl ListenerSecurity {
+    /// Whether every client needs a password, a token, a ticket or a certificate.
+    pub(crate) fn needs_login(&self) -> bool {
+        let certificates = self.certificates.as_ref();
+        self.sasl.is_some() || certificates.is_some_and(Certificates::authenticates_clients)
+    }
 }
 
 /// The security configuration of each listener, by name. `jaas` is the text of the JAAS file.
@@ -87,33 +96,63 @@ pub(crate) struct NodeSecurity {
 }
 
 impl NodeSecurity {
-    /// `jaas` is the text of the JAAS file.
+    /// The controller listener's own settings. `jaas` is the text of the JAAS file.
     ///
     /// # Errors
-    /// The listener's settings are incomplete or invalid.
+    /// They are incomplete or invalid.
     pub(crate) fn from_settings(
         settings: &Settings,
-        listener: &str,
-        protocol: Protocol,
+        listener: &ClientListener,
         jaas: Option<&str>,
     ) -> Result<Self, Problem> {
-        let listener_settings = ListenerSettings::new(settings, listener);
-        let sasl = protocol
-            .has_login
-            .then(|| NodeSasl::from_settings(&listener_settings, jaas));
-        let certificates = protocol
-            .has_tls
-            .then(|| Certificates::for_nodes(&listener_settings, protocol.has_login));
         let between_brokers = inter_broker_listener(settings)
-            .filter(|listener| listener.protocol.has_tls && !protocol.has_tls)
+            .filter(|it| it.protocol.has_tls && !listener.protocol.has_tls)
             .map(|listener| {
                 let settings = ListenerSettings::new(settings, &listener.bound.name);
                 Certificates::between_brokers(&settings, listener.protocol.has_login)
             });
         Ok(Self {
             between_brokers: between_brokers.transpose()?.map(Rc::new),
+            ..Self::of_listener(
+                settings,
+                listener,
+                "sasl.mechanism.controller.protocol",
+                jaas,
+            )?
+        })
+    }
+
+    /// The protocol and the credentials with which Kafka's brokers reach each other on `listener`.
+    ///
+    /// # Errors
+    /// The settings have none that nodes can use.
+    pub(crate) fn of_brokers(
+        settings: &Settings,
+        listener: &ClientListener,
+        jaas: Option<&str>,
+    ) -> Result<Self, Problem> {
+        Self::of_listener(
+            settings,
+            listener,
+            "sasl.mechanism.inter.broker.protocol",
+            jaas,
+        )
+    }
+
+    fn of_listener(
+        settings: &Settings,
+        listener: &ClientListener,
+        mechanism_key: &str,
+        jaas: Option<&str>,
+    ) -> Result<Self, Problem> {
+        let settings = ListenerSettings::new(settings, &listener.bound.name);
+        let Protocol { has_tls, has_login } = listener.protocol;
+        let sasl = has_login.then(|| NodeSasl::from_settings(&settings, mechanism_key, jaas));
+        let certificates = has_tls.then(|| Certificates::for_nodes(&settings, has_login));
+        Ok(Self {
             sasl: sasl.transpose()?.map(Rc::new),
             certificates: certificates.transpose()?.map(Rc::new),
+            between_brokers: None,
         })
     }
 
@@ -124,7 +163,7 @@ impl NodeSecurity {
 }
 
 /// The listener that the settings name for traffic between brokers.
-fn inter_broker_listener(settings: &Settings) -> Option<ClientListener> {
+pub(crate) fn inter_broker_listener(settings: &Settings) -> Option<ClientListener> {
     let keys = [
         "inter.broker.listener.name",
         "security.inter.broker.protocol",
@@ -132,6 +171,18 @@ fn inter_broker_listener(settings: &Settings) -> Option<ClientListener> {
     let name = keys.into_iter().find_map(|key| settings.given(key))?.trim();
     let mut listeners = client_listeners(settings).ok()?.into_iter();
     listeners.find(|listener| listener.bound.name.eq_ignore_ascii_case(name))
+}
+
+/// The TLS of a controller listener without SASL, which needs a certificate from admin clients as
+/// it does from nodes.
+///
+/// # Errors
+/// The settings are incomplete or invalid.
+pub(crate) fn mutual_certificates(
+    settings: &Settings,
+    name: &str,
+) -> Result<Certificates, Problem> {
+    Certificates::for_nodes(&ListenerSettings::new(settings, name), false)
 }
 
 /// The TLS of listeners that are not Kafka's, from the settings under a listener name.

@@ -18,14 +18,13 @@ use super::listener_settings::ListenerSettings;
 use super::scram::{DEFAULT_ITERATIONS, decoy_keys};
 use crate::random::random_uuid;
 
-const MECHANISM: &str = "sasl.mechanism.controller.protocol";
 const ENABLED: &str = "sasl.enabled.mechanisms";
 const SCRAM_MODULE: &str = "ScramLoginModule";
 
 /// Finds the keys of a SCRAM user.
 type Users = Box<dyn Fn(Mechanism, &str) -> Option<ScramKeys>>;
 
-/// The SASL settings of the controller listener.
+/// The SASL settings between nodes.
 pub(crate) struct NodeSasl {
     /// How this node authenticates to others.
     pub(crate) mechanism: Mechanism,
@@ -57,19 +56,25 @@ pub(crate) struct Challenge {
 }
 
 impl NodeSasl {
-    /// `file` is the text of the JAAS file.
+    /// `mechanism_key` names the setting of this node's mechanism, and `file` is the text of the JAAS
+    /// file.
     pub(super) fn from_settings(
         settings: &ListenerSettings<'_>,
+        mechanism_key: &str,
         file: Option<&str>,
     ) -> Result<Self, Problem> {
         let supported = |name: &str| {
             Mechanism::of(name).filter(|mechanism| *mechanism != Mechanism::OauthBearer)
         };
-        let configured = settings.settings.get(MECHANISM).unwrap_or_default().trim();
+        let configured = settings
+            .settings
+            .get(mechanism_key)
+            .unwrap_or_default()
+            .trim();
         let mechanism = supported(configured).ok_or_else(|| {
             let reason = format!("SASL mechanism {configured} is not supported between nodes");
             settings.problem(
-                MECHANISM,
+                mechanism_key,
                 &reason,
                 "use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512",
             )
@@ -81,7 +86,7 @@ impl NodeSasl {
             .filter_map(|name| supported(name))
             .collect();
         if !enabled.contains(&mechanism) {
-            let reason = format!("{MECHANISM} is {configured}, which is not enabled");
+            let reason = format!("{mechanism_key} is {configured}, which is not enabled");
             return Err(settings.problem(
                 ENABLED,
                 &reason,

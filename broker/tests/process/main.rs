@@ -82,6 +82,7 @@ mod restore_drill;
 mod restored_epochs;
 mod roles;
 mod rollback;
+mod safe_defaults;
 #[cfg(all(feature = "http-api", feature = "jq"))]
 mod schema_steps;
 mod secrets;

@@ -23,7 +23,7 @@ use crate::registry::Store;
 use crate::responses::Responses;
 use crate::session::{self, Expiring};
 use crate::uploads::Uploads;
-use crate::{Connection, Credentials, Identity, Node, Policy};
+use crate::{Connection, Credentials, Identity, Logins, Node, Policy};
 
 const ANONYMOUS: &str = "User:ANONYMOUS";
 
@@ -61,13 +61,22 @@ impl Guard {
         credentials: &Credentials,
         connection: &Connection,
     ) -> ApiResult<Arc<str>> {
+        self.check_tls(connection)?;
+        let image = self.node.image();
         let text = match credentials {
-            Credentials::Password(name, password) => format!("{} {name}{password}", name.len()),
+            Credentials::Password(name, password) => {
+                // With the stored keys in it, an entry ends when the user is removed or changed.
+                let stored = [1, 2].map(|mechanism| {
+                    let stored = image.as_ref()?.scram(name, mechanism)?;
+                    Some(Base64::encode_string(&stored.stored_key))
+                });
+                format!("{stored:?} {} {name}{password}", name.len())
+            }
             Credentials::Token(token) => format!("token {token}"),
         };
         let has_certificate = connection.principal.is_some();
         // A waiting node may not know yet that a password was changed.
-        let is_serving = self.node.image().is_some();
+        let is_serving = image.is_some();
         let text = format!("{is_serving} {has_certificate} {text}");
         let key = Base64::encode_string(digest(&SHA256, text.as_bytes()).as_ref());
 
@@ -88,7 +97,11 @@ impl Guard {
         connection: &Connection,
         headers: &HeaderMap,
     ) -> ApiResult<Caller> {
-        let (credentials, session) = match headers.get(header::AUTHORIZATION) {
+        let is_needless = self.policy.logins == Logins::OnlyIfNeeded
+            && self.allows_anonymous(connection)
+            && self.check_host(headers).is_ok();
+        let authorization = headers.get(header::AUTHORIZATION).filter(|_| !is_needless);
+        let (credentials, session) = match authorization {
             Some(value) => {
                 let malformed =
                     || ApiError::new(401, "the Authorization header is neither Basic nor Bearer");
@@ -125,15 +138,29 @@ impl Guard {
         })
     }
 
-    fn anonymous(&self, connection: &Connection) -> ApiResult<Arc<str>> {
-        let is_allowed = if connection.is_loopback {
+    /// The status is not 401, which would make a client send its password after all.
+    fn check_tls(&self, connection: &Connection) -> ApiResult<()> {
+        if self.policy.logins == Logins::OnlyWithTls && !connection.has_tls {
+            let message = "cannot sign in without TLS, because all Kafka listeners have it; use an HTTPS \
+                listener, which thalweg.http.listeners=https://:9643 opens";
+            return Err(ApiError::new(403, message));
+        }
+        Ok(())
+    }
+
+    fn allows_anonymous(&self, connection: &Connection) -> bool {
+        if connection.is_loopback {
             self.policy.anonymous_on_loopback
         } else {
             self.policy.anonymous_elsewhere
-        };
-        if is_allowed {
+        }
+    }
+
+    fn anonymous(&self, connection: &Connection) -> ApiResult<Arc<str>> {
+        if self.allows_anonymous(connection) {
             return Ok(Arc::from(ANONYMOUS));
         }
+        self.check_tls(connection)?;
         let advice = self.node.anonymous_access_advice();
         let advice = advice.map(|it| format!("; to allow requests without them, {it}"));
         let message = format!("credentials are required{}", advice.unwrap_or_default());

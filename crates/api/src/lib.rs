@@ -31,7 +31,7 @@ use utoipa_axum::router::OpenApiRouter;
 
 pub use audit::{Audited, RegistryChange};
 pub use caller::CLIENT_ID;
-pub use node::{Connection, Credentials, Identity, Node, Policy};
+pub use node::{Connection, Credentials, Identity, Logins, Node, Policy};
 pub use registry::{Inspection, Schemas};
 pub use registry::{NoCodec, TopicCodecs};
 

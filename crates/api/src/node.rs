@@ -90,9 +90,23 @@ pub struct Connection {
     pub principal: Option<Arc<str>>,
 }
 
-/// The rules for requests without credentials.
+/// When the credentials in a request are checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Logins {
+    /// On every listener.
+    Always,
+    /// Where requests without them are refused. The node has neither logins nor ACLs, and some
+    /// clients send an `Authorization` header even without a user.
+    OnlyIfNeeded,
+    /// On listeners with TLS, as on all Kafka listeners. The others refuse them.
+    OnlyWithTls,
+}
+
+/// The rules for requests with and without credentials.
 #[derive(Clone, Debug)]
 pub struct Policy {
+    /// When credentials are checked.
+    pub logins: Logins,
     /// Whether anonymous requests are allowed on listeners that are bound to a loopback address.
     pub anonymous_on_loopback: bool,
     /// Whether anonymous requests are allowed on all other listeners.

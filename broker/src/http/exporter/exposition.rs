@@ -29,14 +29,52 @@ pub(super) fn seconds(micros: u64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
+/// Whether a page may name topics, groups, links and edges.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::http) enum Names {
+    #[default]
+    Shown,
+    Withheld,
+}
+
+/// The labels whose values no user chooses. A page that withholds names has no other.
+const PUBLIC_LABELS: &[&str] = &[
+    "api",
+    "cause",
+    "certificate",
+    "current_state",
+    "error",
+    "kind",
+    "listener",
+    "networkProcessor",
+    "outcome",
+    "quantile",
+    "reason",
+    "request",
+    "source",
+    "stage",
+    "state",
+    "thread",
+    "use",
+    "version",
+];
+
 /// A page that grows family by family.
 #[derive(Debug, Default)]
 pub(super) struct Exposition {
+    names: Names,
     text: String,
     families: Vec<Family>,
 }
 
 impl Exposition {
+    pub(super) fn new(names: Names) -> Self {
+        Self {
+            names,
+            ..Self::default()
+        }
+    }
+
     /// Starts a family; its samples follow.
     pub(super) fn family(&mut self, family: Family) -> &mut Self {
         let (name, help) = (family.name, family.help);
@@ -110,6 +148,15 @@ impl Exposition {
     ) {
         let has_valid_labels = labels.is_empty() || labels.len() == family.labels.len();
         assert!(has_valid_labels, "every label has a value, or none");
+        let is_public = || {
+            family
+                .labels
+                .iter()
+                .all(|label| PUBLIC_LABELS.contains(label))
+        };
+        if self.names == Names::Withheld && !labels.is_empty() && !is_public() {
+            return;
+        }
         self.text.push_str(family.name);
         self.text.push_str(suffix);
         let pairs = family.labels.iter().copied().zip(labels.iter().copied());
@@ -182,6 +229,24 @@ mod tests {
         assert_eq!(
             page.take_text(),
             "# HELP a_total Help.\n# TYPE a_total counter\na_total{x=\"a\\\"b\\\\c\\n\"} 3\n"
+        );
+    }
+
+    #[test]
+    fn a_page_without_names_keeps_totals_and_leaves_out_unknown_labels() {
+        let by_api = Family {
+            labels: &["api"],
+            ..COUNTED
+        };
+        let mut page = Exposition::new(Names::Withheld);
+        page.single(COUNTED, 5);
+        page.sample(&["cards"], 3);
+        page.family(by_api).sample(&["Fetch"], 1);
+        let text = page.take_text();
+        let samples = text.lines().filter(|line| !line.starts_with('#'));
+        assert_eq!(
+            Vec::from_iter(samples),
+            ["a_total 5", "a_total{api=\"Fetch\"} 1"]
         );
     }
 

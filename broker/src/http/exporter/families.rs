@@ -49,6 +49,7 @@ macro_rules! families {
 families! {
     BUILD Gauge "thalweg_build_info" ["version"] "Always 1; the label is the version.";
     UPTIME Gauge "thalweg_uptime_seconds" [] "Time since the process started.";
+    WITHHELD Gauge "thalweg_metrics_withheld" [] "1 if this page lacks the series that name topics, groups, links or edges, because the scraper has not [signed in](security.md#metrics).";
 
     CONNECTIONS Gauge "thalweg_connections" [] "Open client connections.";
     ACCEPTED Counter "thalweg_connections_accepted_total" [] "Connections that were accepted.";

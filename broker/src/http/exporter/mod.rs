@@ -16,6 +16,7 @@ use std::rc::Rc;
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
 
+pub(super) use self::exposition::Names;
 pub(crate) use self::push::push_metrics;
 pub(super) use self::text::write;
 use crate::clock::Clock;

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
-use super::{Body, Exporter, write};
+use super::{Body, Exporter, Names, write};
 
 /// Pushes the metrics periodically. Returns at once if no destination is configured.
 pub(crate) async fn push_metrics(exporter: Exporter) {
@@ -20,7 +20,7 @@ pub(crate) async fn push_metrics(exporter: Exporter) {
         ticks.tick().await;
         let (sender, mut pieces) = mpsc::channel(1);
         let time = exporter.clock.now().wall;
-        let written = async { write(&exporter, &mut Body(sender)).await };
+        let written = async { write(&exporter, Names::Shown, &mut Body(sender)).await };
         let (_cannot_fail, ()) = tokio::join!(written, async {
             while let Some(piece) = pieces.recv().await {
                 pipeline.export_page(piece, time).await;

@@ -9,7 +9,7 @@ use thalweg_client::transforms::TransformStatus;
 use thalweg_metadata::record::Text;
 use thalweg_model::ErrorCode;
 
-use super::exposition::{Exposition, Scale, seconds};
+use super::exposition::{Exposition, Names, Scale, seconds};
 use super::resources::{self, Resources};
 use super::{Body, Exporter, families, kafka};
 use crate::links::{MirrorStats, STATES};
@@ -115,16 +115,21 @@ impl Snapshot {
 }
 
 /// The whole page.
-pub(in crate::http) async fn write(exporter: &Rc<Exporter>, body: &mut Body) -> io::Result<()> {
-    let mut page = fill(&exporter.metrics, &Snapshot::collect(exporter).await);
+pub(in crate::http) async fn write(
+    exporter: &Rc<Exporter>,
+    names: Names,
+    body: &mut Body,
+) -> io::Result<()> {
+    let mut page = fill(&exporter.metrics, &Snapshot::collect(exporter).await, names);
     kafka::write(exporter, &mut page, body).await
 }
 
-pub(super) fn fill(metrics: &Metrics, snapshot: &Snapshot) -> Exposition {
-    let mut page = Exposition::default();
+pub(super) fn fill(metrics: &Metrics, snapshot: &Snapshot, names: Names) -> Exposition {
+    let mut page = Exposition::new(names);
     page.family(families::BUILD)
         .sample(&[env!("CARGO_PKG_VERSION")], 1);
     page.single(families::UPTIME, seconds(snapshot.uptime_micros));
+    page.single(families::WITHHELD, u8::from(names == Names::Withheld));
     connections(&mut page, metrics, snapshot);
     threads(&mut page, snapshot);
     requests(&mut page, metrics);
@@ -375,7 +380,7 @@ mod tests {
 
     #[test]
     fn every_family_is_shown_once_and_in_order() {
-        let page = fill(&Metrics::default(), &Snapshot::default());
+        let page = fill(&Metrics::default(), &Snapshot::default(), Names::Shown);
         assert_eq!(page.families(), ALL);
     }
 

@@ -109,6 +109,7 @@ impl Schemas {
 
     fn router(&self) -> Router {
         let policy = Policy {
+            logins: crate::Logins::Always,
             anonymous_on_loopback: false,
             anonymous_elsewhere: false,
             hosts: Vec::new(),

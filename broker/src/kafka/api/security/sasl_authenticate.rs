@@ -23,6 +23,7 @@ use crate::random::random_uuid;
 use crate::security::authentication::{TokenOwner, Users};
 use crate::security::kerberos::ReplayCache;
 use crate::security::scram::{DEFAULT_ITERATIONS, decoy_keys, stored_keys};
+use crate::security::stored_credential::StoredCredential;
 use crate::telemetry::audit::{Actor, Audit};
 
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::SaslAuthenticate, 0, 2, handle);
@@ -163,6 +164,11 @@ impl Users for KafkaApi {
             expiry_ms: token.ends_ms,
         };
         Some((keys, delegate))
+    }
+
+    fn is_valid(&self, credential: &StoredCredential) -> bool {
+        let (image, now) = (self.cluster.access_image(), self.clock.now().wall);
+        image.is_some_and(|image| credential.remaining_ms(&image, now.0).is_some())
     }
 
     fn nonce(&self) -> String {
