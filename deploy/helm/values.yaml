@@ -1,7 +1,8 @@
 # Build the image with docker/build.sh, and push it to your registry.
 image:
   repository: thalweg
-  tag: latest
+  # The default is the chart's version.
+  tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
@@ -31,7 +32,8 @@ external:
 apply:
   # Existing secrets with passwords, each mounted at /etc/thalweg/secrets/NAME.
   secrets: []
-  # The kinds whose unlisted entries are deleted: topics, configs, users, acls and quotas.
+  # The kinds whose unlisted entries are deleted: topics, configs, users, acls and quotas. All but configs need their names in `scope`, as in
+  # scope: {topics: [shop-*]}.
   prune: []
 
 # For security settings of your own in `config`.
@@ -94,9 +96,10 @@ workers:
   replicas: 0
   image:
     repository: thalweg-flow
-    tag: latest
+    tag: ""
     pullPolicy: IfNotPresent
   # An existing secret with the key client.properties: the workers' Kafka client properties, for TLS and SASL.
+  # Without it, auth.secret gives them the user RELEASE-flow.
   clientSecret: ""
   # An existing secret with the keys tls.crt, tls.key and users. With it, the service RELEASE-flow answers queries on ports 9650 and 9670.
   querySecret: ""

@@ -35,6 +35,8 @@ CREATE TABLE total (id INT PRIMARY KEY NOT ENFORCED, n BIGINT) WITH ('connector'
   'properties.bootstrap.servers' = 'kafka:9092', 'key.format' = 'json', 'value.format' = 'json');
 INSERT INTO total SELECT 1, COUNT(*) FROM orders;
 SQL
+[ "$(kubectl get secret kafka-flow-login --output 'jsonpath={.data.username}' | base64 --decode)" = kafka-flow ]
+prints User:kafka-flow thalweg acl list
 prints 'default: 128MB' kubectl exec deploy/kafka-flow -- thalweg-flow worker --help
 password=$(kubectl get secret passwords --output 'jsonpath={.data.shop}' | base64 --decode)
 login=(security.protocol=SASL_SSL ssl.ca.location=ca.crt sasl.mechanism=SCRAM-SHA-512 sasl.username=shop "sasl.password=$password")
@@ -70,12 +72,13 @@ follow 'Replace a volume'
 eventually prints 'catching up' curl --silent --max-time 5 kafka-0.kafka-nodes.default.svc.cluster.local:9644/readyz
 sleep 10
 refuses 'disruption budget' evict kafka-1
+refuses 'kafka-0 is not ready' helm upgrade kafka deploy/helm --reuse-values
 thalweg config delete broker "" leader.replication.throttled.rate
 eventually evict kafka-1
 eventually kubectl wait pod/kafka-1 --for condition=Ready=false --timeout 1s
 eventually kubectl wait pod/kafka-1 --for condition=Ready
 check_logs
-ok "no eviction while a replaced volume is copied"
+ok "no eviction or upgrade while a replaced volume is copied"
 
 kill $load
 wait $load || { cat load.log && false; }

@@ -63,9 +63,10 @@ eventually prints "$written|rows" count
 ok "an upgrade in place keeps the values and all $written writes"
 
 remedy='kubectl --namespace default delete statefulset old --cascade=foreground'
-refuses "$remedy" upgrade controllerProtocol=PLAINTEXT
+trusted='controllerProtocol=PLAINTEXT,config.thalweg\.controller\.network\.trusted=true'
+refuses "$remedy" upgrade "$trusted"
 $remedy
-upgrade controllerProtocol=PLAINTEXT
+upgrade "$trusted"
 eventually prints "$written|rows" count
 ok "another controller protocol takes the advised joint restart"
 helm uninstall old --wait

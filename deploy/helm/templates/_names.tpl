@@ -25,3 +25,8 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- define "thalweg.bootstrap" -}}
 {{ include "thalweg.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:9092
 {{- end }}
+
+{{- /* Takes the root and the values of an image. */ -}}
+{{- define "thalweg.image" -}}
+{{ printf "%s:%s" (last .).repository (toString ((last .).tag | default (first .).Chart.AppVersion)) | quote }}
+{{- end }}

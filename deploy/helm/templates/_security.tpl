@@ -39,6 +39,24 @@ sasl.password=${dir:/etc/thalweg/auth:password}
 {{- end }}
 {{- end }}
 
+{{- /* The user that the chart creates for the workers, if it does. */ -}}
+{{- define "thalweg.workerUser" -}}
+{{- if and (.Values.auth).secret (.Values.workers).replicas (not .Values.workers.clientSecret) }}{{ include "thalweg.name" . }}-flow{{ end }}
+{{- end }}
+
+{{- /* That user for `thalweg apply`. Jobs may use any topic, but cannot change users, ACLs or the cluster. */ -}}
+{{- define "thalweg.workerAccess" -}}
+{{- $user := include "thalweg.workerUser" . | quote -}}
+users:
+  - {name: {{ $user }}, password: "${dir:/etc/thalweg/worker:password}"}
+acls:
+  - {user: {{ $user }}, allow: [all], topic: "*"}
+  - {user: {{ $user }}, deny: [all], topic: __thalweg_audit}
+  - {user: {{ $user }}, allow: [all], group: "*"}
+  - {user: {{ $user }}, allow: [all], transactional-id: "*"}
+  - {user: {{ $user }}, allow: [describe], cluster: true}
+{{- end }}
+
 {{- define "thalweg.mounts" -}}
 - {name: config, mountPath: /etc/thalweg/config, readOnly: true}
 {{- if (.Values.tls).secret }}

@@ -10,7 +10,6 @@
   "listener.security.protocol.map"
     (printf "CLIENT:%s,%sCONTROLLER:%s" $client (ternary (printf "OUTSIDE:%s," $client) "" $outside) (include "thalweg.controllerProtocol" .))
   "controller.listener.names" "CONTROLLER"
-  "default.replication.factor" (min $count 3)
   "min.insync.replicas" (ternary 2 1 (ge $count 3))
   "config.providers.dir.class" "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
   "thalweg.metrics.listener" "[::]:9644"
@@ -21,7 +20,9 @@
 {{- end }}
 {{- if (.Values.auth).secret }}
 {{- $_ := set $settings "sasl.enabled.mechanisms" "SCRAM-SHA-512,SCRAM-SHA-256" }}
-{{- $_ := set $settings "sasl.mechanism.controller.protocol" "PLAIN" }}
+{{- /* A change of mechanism restarts all nodes together, which is needless if TLS hides the password. */}}
+{{- $keepsPlain := and (.Values.tls).secret (include "thalweg.runningSettings" . | contains "sasl.mechanism.controller.protocol=PLAIN") }}
+{{- $_ := set $settings "sasl.mechanism.controller.protocol" (ternary "PLAIN" "SCRAM-SHA-512" (not (empty $keepsPlain))) }}
 {{- $_ := set $settings "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer" }}
 {{- end }}
 {{- if contains "SSL" $client }}
@@ -49,4 +50,9 @@
 {{- $text := ternary (toString $value) (toJson $value) (kindIs "string" $value) }}
 {{ $key }}={{ $text | replace "\\" "\\\\" | replace "\n" "\\n" }}
 {{- end }}
+{{- end }}
+
+{{- /* The settings before an upgrade. `helm template` sees none. */ -}}
+{{- define "thalweg.runningSettings" -}}
+{{ get ((lookup "v1" "ConfigMap" .Release.Namespace (include "thalweg.name" .)).data | default dict) "server.properties" }}
 {{- end }}

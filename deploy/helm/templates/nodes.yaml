@@ -1,6 +1,6 @@
 {{- $maintenance := .Values.maintenance | default dict }}
 {{- $canConnect := or (include "thalweg.canConnect" .) $maintenance.clientProperties }}
-{{- $waitSeconds := ternary (int $maintenance.waitSeconds) 0 (and (gt (int .Values.replicas) 1) (not (empty $canConnect))) }}
+{{- $waitSeconds := ternary (int $maintenance.waitSeconds) 0 (gt (int .Values.replicas) 1) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -55,7 +55,7 @@ spec:
       {{- end }}
       containers:
         - name: thalweg
-          image: {{ printf "%s:%s" .Values.image.repository (toString .Values.image.tag) | quote }}
+          image: {{ include "thalweg.image" (list . .Values.image) }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [/thalweg, start, --properties, /etc/thalweg/config/server.properties]
           env:

@@ -4,10 +4,26 @@
 {{- if not (or (include "thalweg.canConnect" .) $workers.clientSecret) }}
 {{- fail "workers.clientSecret is required if clientProtocol has TLS without tls.secret, or SASL without auth.secret" }}
 {{- end }}
-{{- $sharesLogin := and (not $workers.clientSecret) (or (.Values.tls).secret (.Values.auth).secret) }}
+{{- $usesChartProperties := and (not $workers.clientSecret) (or (.Values.tls).secret (.Values.auth).secret) }}
 {{- /* A table gets the worker's credentials if it names the service in any of these ways. */}}
 {{- $service := printf "%s.%s" (include "thalweg.name" .) .Release.Namespace }}
 {{- $bootstrap := printf "%s,%s.svc:9092,%s:9092,%s:9092" (include "thalweg.bootstrap" .) $service $service (include "thalweg.name" .) }}
+{{- $user := include "thalweg.workerUser" . }}
+{{- $annotations := $workers.podAnnotations | default dict }}
+{{- if $user }}
+{{- $password := get ((lookup "v1" "Secret" .Release.Namespace (print $user "-login")).data | default dict) "password" | b64dec | default (randAlphaNum 32) }}
+{{- $annotations = merge (dict "checksum/login" (sha256sum $password)) $annotations }}
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $user }}-login
+  labels: {{- include "thalweg.workerLabels" . | nindent 4 }}
+data:
+  username: {{ b64enc $user }}
+  password: {{ b64enc $password }}
+  access.yaml: {{ include "thalweg.workerAccess" . | b64enc }}
+---
+{{- end }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -23,7 +39,7 @@ spec:
         {{- with $workers.podLabels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      annotations: {{ toJson $workers.podAnnotations }}
+      annotations: {{ toJson $annotations }}
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -42,12 +58,31 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {{- include "thalweg.workerLabels" . | nindent 14 }}
+      {{- if $user }}
+      # Only this container has the super user's password.
+      initContainers:
+        - name: create-user
+          image: {{ include "thalweg.image" (list . .Values.image) }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command:
+            - /thalweg
+            - -b={{ include "thalweg.bootstrap" . }}
+            - --command-config=/etc/thalweg/config/client.properties
+            - apply
+            - /etc/thalweg/worker/access.yaml
+            - --yes
+          resources: {{ toJson $workers.resources }}
+          securityContext: {{ include "thalweg.securityContext" $workers }}
+          volumeMounts:
+            {{- include "thalweg.mounts" . | nindent 12 }}
+            - {name: worker, mountPath: /etc/thalweg/worker, readOnly: true}
+      {{- end }}
       containers:
         - name: worker
-          image: {{ printf "%s:%s" $workers.image.repository (toString $workers.image.tag) | quote }}
+          image: {{ include "thalweg.image" (list . $workers.image) }}
           imagePullPolicy: {{ $workers.image.pullPolicy }}
           {{- $env := dict "THALWEG_BOOTSTRAP" $bootstrap }}
-          {{- if or $workers.clientSecret $sharesLogin }}
+          {{- if or $workers.clientSecret $usesChartProperties }}
           {{- $_ := set $env "THALWEG_CONFIG" (printf "/etc/thalweg/%s/client.properties" (ternary "config" "client" (empty $workers.clientSecret))) }}
           {{- end }}
           env:
@@ -104,8 +139,8 @@ spec:
             {{- if $workers.querySecret }}
             - {name: query, mountPath: /etc/thalweg/query, readOnly: true}
             {{- end }}
-            {{- if $sharesLogin }}
-            {{- include "thalweg.mounts" . | nindent 12 }}
+            {{- if $usesChartProperties }}
+            {{- include "thalweg.mounts" . | replace "name: auth" "name: worker" | nindent 12 }}
             {{- end }}
             {{- range $workers.volumeMounts }}
             - {{ toJson . }}
@@ -114,8 +149,12 @@ spec:
         {{- range $workers.volumes }}
         - {{ toJson . }}
         {{- end }}
-        {{- if $sharesLogin }}
+        {{- if $usesChartProperties }}
         {{- include "thalweg.clientVolumes" . | nindent 8 }}
+        {{- end }}
+        {{- with $user }}
+        - name: worker
+          secret: {secretName: {{ . }}-login, defaultMode: 0440}
         {{- end }}
         - name: state
           emptyDir: {sizeLimit: {{ $workers.stateSizeLimit | quote }}}
