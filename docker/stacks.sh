@@ -73,8 +73,8 @@ settled() {
     echo "still $waiting after 90 seconds" >&2
     return 1
 }
-outside() { timeout 60 kcat -X topic.metadata.refresh.interval.ms=500 -b "localhost:$PORT" "$@"; }
-inside() { timeout 60 docker run --rm -i --network "${project}_default" thalweg-stacks-client -b "$broker" "$@"; }
+outside() { timeout 60 kcat -X topic.metadata.refresh.interval.ms=500 -b "localhost:$PORT" "${login[@]}" "$@"; }
+inside() { timeout 60 docker run --rm -i --network "${project}_default" thalweg-stacks-client -b "$broker" "${login[@]}" "$@"; }
 expect() {
     local found
     found="$(cat)"
@@ -89,6 +89,7 @@ stacks=("$@")
 for stack in "${stacks[@]}"; do
     # Where other containers find the broker.
     broker="$(sed -n 's/^# inside: //p' "$stack.yaml")"
+    read -r -a login <<<"$(sed -n 's/^# login: //p' "$stack.yaml")"
     compose up -d --build >"$work/log" 2>&1 || { cat "$work/log" >&2; exit 1; }
     settled
     echo outside | outside -t written -P

@@ -10,6 +10,10 @@ tests:
         values: 1x30
       - series: kafka_controller_kafkacontroller_activecontrollercount{job="thalweg", instance="a:9644"}
         values: 1 1 _x28
+      - series: thalweg_metrics_withheld{job="thalweg", instance="a:9644"}
+        values: 0x30
+      - series: thalweg_metrics_withheld{job="thalweg", instance="b:9644"}
+        values: 1x30
       - series: thalweg_data_free_bytes{job="thalweg", instance="b:9644"}
         values: 90+0x30
       - series: thalweg_data_volume_bytes{job="thalweg", instance="b:9644"}
@@ -26,6 +30,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: thalweg, instance: "a:9644"}
             exp_annotations: {summary: "a:9644 is unreachable"}
+      - eval_time: 6m
+        alertname: MetricsWithheld
+        exp_alerts:
+          - exp_labels: {severity: warning, job: thalweg, instance: "b:9644"}
+            exp_annotations:
+              summary: "b:9644 withholds the series of topics, groups and links, so their alerts cannot fire; give the scraper credentials"
       - eval_time: 20m
         alertname: NoController
         exp_alerts:

@@ -8,6 +8,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is unreachable"
+      - alert: MetricsWithheld
+        expr: thalweg_metrics_withheld{job="thalweg"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} withholds the series of topics, groups and links, so their alerts cannot fire; give the scraper credentials"
       - alert: PartitionsWithoutLeader
         expr: kafka_controller_kafkacontroller_offlinepartitionscount{job="thalweg"} > 0
         for: 1m

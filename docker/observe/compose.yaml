@@ -20,6 +20,7 @@ services:
       - "127.0.0.1:9090:9090"
     volumes:
       - ./prometheus.yml:/etc/prometheus/prometheus.yml:ro
+      - ./password:/etc/prometheus/password:ro
       - ./alerts.yml:/etc/prometheus/alerts.yml:ro
   grafana:
     image: grafana/grafana:11.4.0

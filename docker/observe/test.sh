@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Has a real Prometheus scrape a node under load, loads the alert rules, and asks what the dashboard's panels ask.
+# Has a real Prometheus scrape a secured node under load, loads the alert rules, and asks what the dashboard's panels ask.
 #   docker/observe/test.sh THALWEG [DASHBOARD.json…]    other dashboards: which of their panels find nothing
 # Installs Debian's prometheus if it is missing.
 set -euo pipefail
@@ -38,7 +38,11 @@ patiently() {
     "$@"
 }
 
-"$thalweg" start --data "$work/data" --override "listeners=PLAINTEXT://127.0.0.1:$port" \
+export THALWEG_CONFIG="$work/client.properties"
+printf '%s\n' security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN sasl.username=app sasl.password=a >"$THALWEG_CONFIG"
+echo b >"$work/password"
+"$thalweg" start --data "$work/data" --override "listeners=SASL_PLAINTEXT://127.0.0.1:$port" --override sasl.enabled.mechanisms=PLAIN \
+    --override 'listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required user_app="a" user_prometheus="b";' \
     --override "thalweg.metrics.listener=127.0.0.1:$((port + 1))" >"$work/thalweg.log" 2>&1 &
 started+=($!)
 # The labels that a scrape configuration of Strimzi adds.
@@ -47,6 +51,7 @@ global: {scrape_interval: 1s, evaluation_interval: 1s}
 rule_files: [$PWD/alerts.yml]
 scrape_configs:
   - job_name: thalweg
+$(grep basic_auth prometheus.yml)
     static_configs:
       - targets: ["127.0.0.1:$((port + 1))"]
         labels: {namespace: n, strimzi_io_cluster: c, strimzi_io_name: c-kafka, kubernetes_pod_name: c-kafka-0, container: kafka}
