@@ -91,6 +91,7 @@ impl LineReader {
             headers,
             timestamp: None,
             is_copy: false,
+            messages: [None, None],
         })
     }
 

@@ -285,25 +285,35 @@ fn record_fields(object: &Object<'_>, exact: bool) -> Result<Draft, InputError> 
     let timestamp = timestamp
         .map(|time| timestamp_of(time, exact))
         .transpose()?;
-    let value = match object.get("payload")? {
+    let mut value = match object.get("payload")? {
         Some(value) => raw_bytes(value)?,
         None => bytes_of(object, VALUE_FIELDS)?,
     };
-    let key = bytes_of(object, KEY_FIELDS)?;
+    let mut key = bytes_of(object, KEY_FIELDS)?;
     let mut headers = match object.get("headers")? {
         Some(headers) => headers_of(headers.get())?,
         None => Vec::new(),
     };
-    let mut is_copy = exact;
-    for (format, header) in [
-        ("key_format", "__key_schema_id"),
-        ("value_format", "__value_schema_id"),
-    ] {
-        let format = object.get(format)?;
-        if format.is_some_and(|it| exported::is_schema(it.get().trim_matches('"'))) {
-            // The console has decoded this part, so the header with its schema no longer applies.
-            headers.retain(|(name, _)| name != header.as_bytes());
-            is_copy = false;
+    let (mut is_copy, mut messages) = (exact, [None, None]);
+    let parts = [
+        (&mut key, KEY_FIELDS, "__key_schema_id"),
+        (&mut value, VALUE_FIELDS, "__value_schema_id"),
+    ];
+    for ((data, [field, _, format], header), message) in parts.into_iter().zip(&mut messages) {
+        let format = object.get(format)?.map(RawValue::get);
+        let format = format.and_then(|it| it.strip_prefix('"')?.strip_suffix('"'));
+        let Some(format) = format.filter(|it| !it.is_empty() && exported::is_schema(it)) else {
+            continue;
+        };
+        // The console has decoded this part, so the header with its schema no longer applies.
+        headers.retain(|(name, _)| name != header.as_bytes());
+        is_copy = false;
+        // Here `null` is a value of the schema and no tombstone, and `"5"` differs from `5`.
+        if let Some(json) = object.get(field)? {
+            *data = Some(json.get().as_bytes().to_vec());
+        }
+        if let ["Protobuf", name, _id] = Vec::from_iter(format.split(' '))[..] {
+            *message = Some(name.to_owned());
         }
     }
     Ok(Draft {
@@ -312,6 +322,7 @@ fn record_fields(object: &Object<'_>, exact: bool) -> Result<Draft, InputError> 
         headers,
         timestamp: timestamp.flatten(),
         is_copy,
+        messages,
     })
 }
 
@@ -434,6 +445,7 @@ mod tests {
             ],
             timestamp: Some(77),
             is_copy: true,
+            messages: [None, None],
         };
         let line = written(&draft);
         assert_eq!(

@@ -26,6 +26,8 @@ pub(crate) struct Draft {
     pub(crate) timestamp: Option<i64>,
     /// Whether a consumer has printed it, so that it is encoded only on request.
     pub(crate) is_copy: bool,
+    /// The Protobuf messages of the key and the value, where an export of the console names them.
+    pub(crate) messages: [Option<String>; 2],
 }
 
 impl Draft {

@@ -109,11 +109,24 @@ async fn codec(client: &RegistryAccess, root: Version) -> Result<Codec, Registry
     known.codec(&root).map_err(unusable)
 }
 
+/// Encodes one record as another Protobuf message than the first, and leaves the first selected.
+fn encode_as(codec: &mut Codec, message: &str, json: &[u8]) -> Result<Vec<u8>, String> {
+    codec.select_message(message)?;
+    let encoded = codec.encode(json);
+    let mut names = codec.record_names().into_iter();
+    if let Some((_, first)) = names.find(|(indexes, _)| indexes.as_deref() == Some(&[0])) {
+        codec.select_message(&first)?;
+    }
+    encoded
+}
+
 /// Turns JSON keys and values into those of Confluent's serializers.
 #[derive(Debug)]
 pub(crate) struct Encoder {
     /// Each has its subject if no option has named the schema.
     codecs: Vec<(Part, Codec, Option<String>)>,
+    /// The parts whose Protobuf message an option has named.
+    with_message: Vec<Part>,
     records: u64,
 }
 
@@ -124,7 +137,7 @@ impl Encoder {
         topic: &str,
         choice: [Option<Wanted<'_>>; 2],
     ) -> Result<Self, Failure> {
-        let mut codecs = Vec::new();
+        let (mut codecs, mut with_message) = (Vec::new(), Vec::new());
         for (part, choice) in PARTS.into_iter().zip(choice) {
             let Some(Wanted {
                 schema,
@@ -155,9 +168,14 @@ impl Encoder {
                 .map(|name| codec.select_message(name))
                 .transpose()
                 .map_err(invalid)?;
+            with_message.extend(message.map(|_| part));
             codecs.push((part, codec, is_implied.then_some(topic_subject)));
         }
-        Ok(Self { codecs, records: 0 })
+        Ok(Self {
+            codecs,
+            with_message,
+            records: 0,
+        })
     }
 
     /// Encodes the next record. Null stays null.
@@ -166,7 +184,7 @@ impl Encoder {
         if draft.is_copy && self.codecs.iter().all(|(.., implied)| implied.is_some()) {
             return Ok(());
         }
-        for (part, codec, implied) in &self.codecs {
+        for (part, codec, implied) in &mut self.codecs {
             let headers = draft
                 .headers
                 .iter()
@@ -177,10 +195,16 @@ impl Encoder {
             }
             // Deserializers prefer the header, which a copied record may bring along.
             draft.headers.retain(|(name, _)| name != part.header());
+            let [of_key, of_value] = &draft.messages;
+            let message = part.of(of_key, of_value).as_deref();
+            let message = message.filter(|_| !self.with_message.contains(part));
             let data = part.of(&mut draft.key, &mut draft.value);
             *data = data
                 .as_deref()
-                .map(|it| codec.encode(it))
+                .map(|it| match message {
+                    Some(name) => encode_as(codec, name, it),
+                    None => codec.encode(it),
+                })
                 .transpose()
                 .map_err(|reason| {
                     let (number, part, id) = (self.records, part.name(), codec.id());

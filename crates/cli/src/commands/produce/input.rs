@@ -240,6 +240,7 @@ mod tests {
             headers: vec![(b"h".to_vec(), None)],
             timestamp: None,
             is_copy: false,
+            messages: [None, None],
         });
         assert_eq!(own.key.as_deref(), Some(&b"own"[..]));
         assert_eq!(own.headers.len(), 2);
