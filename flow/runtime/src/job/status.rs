@@ -56,6 +56,8 @@ pub struct JobStatus {
     pub back_pressure: f64,
     /// The size of the local store.
     pub state_bytes: u64,
+    /// The rows that earlier runs have [dropped](Self::dropped), as far as they have committed.
+    pub dropped_before: u64,
     /// The status of each source, in the order of the plan.
     pub sources: Vec<SourceStatus>,
     /// The status of each operator, in the order of the plan.

@@ -1,17 +1,27 @@
-//! Warns in the log of rows that a job leaves out of its results, or cannot retract from them.
+//! Counts the rows that a job leaves out of its results, and warns in the log of those, and of rows
+//! that it cannot retract.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flow_state::clock;
+use flow_state::epoch::Epoch;
+use flow_state::{Checkpoints, LocalStore, Result, clock};
 
 use crate::job::JobStatus;
 
 /// The shortest time between two warnings.
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// Remembers what the log has said about dropped rows, to limit its warnings.
+/// The checkpoint with the number of rows that all runs have dropped.
+const OWNER: &str = "dropped";
+const TOTAL: &str = "rows";
+
+/// Remembers how many rows were dropped, and what the log has said about them, to limit its warnings.
 pub(super) struct DroppedRows {
     job: String,
+    /// Those of earlier runs, and those of this run that are in the checkpoint.
+    pub(super) before: u64,
+    stored: u64,
     /// The counts of the last warning, and its time.
     reported: Vec<(u64, &'static str)>,
     reported_at: Option<Instant>,
@@ -19,12 +29,23 @@ pub(super) struct DroppedRows {
 }
 
 impl DroppedRows {
-    pub(super) fn new(job: &str) -> Self {
-        Self {
+    pub(super) fn new(job: &str, store: &Arc<LocalStore>) -> Result<Self> {
+        let before = Checkpoints::new(Arc::clone(store), OWNER).get(TOTAL)?;
+        Ok(Self {
             job: job.to_owned(),
+            before: before.unwrap_or(0),
+            stored: 0,
             reported: Vec::new(),
             reported_at: None,
             has_reported_expiry: false,
+        })
+    }
+
+    /// Stores the total with the positions behind the rows, so that a restart counts none twice.
+    pub(super) fn checkpoint(&mut self, in_this_run: u64, epoch: &mut Epoch) {
+        if std::mem::replace(&mut self.stored, in_this_run) != in_this_run {
+            let total = self.before + in_this_run;
+            epoch.checkpoint(Checkpoints::key_of(OWNER, TOTAL), &total);
         }
     }
 

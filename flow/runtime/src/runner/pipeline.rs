@@ -165,7 +165,7 @@ impl<'a> Pipeline<'a> {
                 holdback,
             },
             load: Load::new(&job.plan).with_states_of(job.operators.dataflow.as_deref()),
-            dropped: DroppedRows::new(&job.name),
+            dropped: DroppedRows::new(&job.name, &store)?,
             was_releasing: stored::checkpoints(&store).get(stored::RELEASING)? == Some(true),
             marks: Mark::all_in(&store)?,
             committer,
@@ -699,6 +699,13 @@ impl<'a> Pipeline<'a> {
             self.committer.has_late_rows =
                 self.engine.operators().iter().any(|it| it.late_rows > 0);
         }
+        if self.goal.is_none() && !epoch.is_empty() {
+            let (sources, operators) = (self.inputs.status(), self.engine.operators());
+            let of_sources = sources.iter().map(|it| it.dead_letters + it.skipped);
+            let of_operators = operators.iter().map(|it| it.late_rows + it.timeless_rows);
+            let dropped = of_sources.chain(of_operators).sum();
+            self.dropped.checkpoint(dropped, &mut epoch);
+        }
         for mark in new_marks {
             self.marks.push(mark);
             mark.set(&mut epoch, true);
@@ -793,6 +800,7 @@ impl<'a> Pipeline<'a> {
                 commit_seconds: self.committer.last_duration.as_secs_f64(),
                 back_pressure,
                 state_bytes: self.store.bytes(),
+                dropped_before: self.dropped.before,
                 sources: self.inputs.status(),
                 operators,
                 tables: self

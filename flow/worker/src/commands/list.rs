@@ -156,6 +156,10 @@ fn print_status(status: JobStatus) -> Result<()> {
     for (count, what) in status.dropped() {
         print(format_args!("Rows {what}: {count}\n"))?;
     }
+    if status.dropped_before > 0 {
+        let count = status.dropped_before;
+        print(format_args!("Rows left out in earlier runs: {count}\n"))?;
+    }
     let sources = status.sources.iter().map(|source| {
         vec![
             source.table.clone(),
