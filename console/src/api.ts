@@ -25,6 +25,11 @@ export class HttpError extends Error {
   }
 }
 
+/** Whether the same request may succeed later. */
+export function isTransient(error: unknown): boolean {
+  return error instanceof HttpError && (error.status === 0 || error.status === 429 || error.status >= 500);
+}
+
 /** Dispatched on `window` when the broker asks for credentials. */
 export const UNAUTHENTICATED = "unauthenticated";
 
@@ -60,7 +65,8 @@ export async function send(method: string, route: string, body?: object, signal?
       "x-requested-with": "console",
     },
   }).catch(() => {
-    throw new HttpError(0, "The broker is not reachable.");
+    const doubt = method === "GET" ? "" : " It may have received the request, so check before you repeat a change.";
+    throw new HttpError(0, `The broker is not reachable.${doubt}`);
   });
   if (response.ok) return response;
   if (response.status === 401) dispatchEvent(new Event(UNAUTHENTICATED));
@@ -73,7 +79,25 @@ function parseBody(response: Response, text: string): unknown {
   return text && response.headers.get("content-type")?.includes("json") ? parseExact(text) : undefined;
 }
 
+/** Longer than the broker waits for anything. A connection can die without an error. */
+const READ_TIMEOUT_MS = 60_000;
+
+export function get<T>(route: string, signal: AbortSignal): Promise<T> {
+  return request("GET", route, undefined, AbortSignal.any([signal, AbortSignal.timeout(READ_TIMEOUT_MS)]));
+}
+
+/** All items of a list, however many pages it has. */
+export async function getAll<T>(route: string, parameters: Parameters, signal: AbortSignal): Promise<T[]> {
+  for (const all: T[] = []; ; ) {
+    const page = await get<Listing<T>>(withQuery(route, { ...parameters, offset: all.length, limit: 1000 }), signal);
+    if (all.push(...page.items) >= page.total || page.items.length === 0) return all;
+  }
+}
+
 export async function request<T>(method: string, route: string, body?: object, signal?: AbortSignal): Promise<T> {
   const response = await send(method, route, body, signal);
-  return parseBody(response, await response.text()) as T;
+  const text = await response.text().catch(() => {
+    throw new HttpError(0, "The connection has ended before the response did.");
+  });
+  return parseBody(response, text) as T;
 }

@@ -1,16 +1,18 @@
-// Records as JSON, XLSX and CSV files. Numbers are copied as text, so none is rounded.
+// Records and rows as JSON, XLSX and CSV files. Numbers are copied as text, so none is rounded.
 
-import type { Content, ShownRecord } from "./decoding/record";
-import { csvCell } from "./spreadsheet";
-import { sheetRow, workbookOf, XLSX_TYPE } from "./workbook";
+import type { Content, ShownRecord } from "./decoding";
+import { download, openSpool } from "./download";
+import { count } from "./format";
+import { csvCell, isNumberInSpreadsheet } from "./spreadsheet";
+import type { Row } from "./sql";
+import { SHEET_ROWS_MAX, sheetRow, workbook, XLSX_TYPE } from "./workbook";
 
 /** What a decoder wrote is embedded, and so is a JSON object or array that stays the same. The rest is a string. */
 function embedded({ text, isJson }: Content): string {
+  // In valid JSON, a line break is only ever white space.
+  if (isJson && text) return text.replace(/[\r\n]/g, " ").trim();
   try {
-    const parsed: unknown = JSON.parse(text ?? "");
-    // In valid JSON, a line break is only ever white space.
-    const line = text?.replace(/[\r\n]/g, " ").trim();
-    if (line && (isJson || (line === text && typeof parsed === "object" && parsed !== null))) return line;
+    if (text && /^[[{][^\r\n]*[\]}]$/.test(text) && JSON.parse(text)) return text;
   } catch {
     // It is text.
   }
@@ -28,8 +30,6 @@ function jsonRecord(record: ShownRecord): string {
   return `{${position},${part("key", record.key)},${part("value", record.value)},"headers":${headersOf(record)}}`;
 }
 
-const COLUMNS = ["partition", "offset", "timestamp", "key", "value", "headers"];
-
 function cells(record: ShownRecord): (string | null)[] {
   const { partition, offset, timestamp } = record.stored;
   const time = new Date(Number(timestamp)).toJSON() ?? String(timestamp);
@@ -37,65 +37,102 @@ function cells(record: ShownRecord): (string | null)[] {
   return [String(partition), String(offset), time, record.key.text, record.value.text, headers];
 }
 
-interface Format {
-  mediaType: string;
-  head: string;
-  line: (record: ShownRecord) => string;
-  separator: string;
-  tail: string;
-  /** Turns the text into the file, unless it is the file. */
-  pack?: (text: string) => BlobPart;
+/** How items become the rows of a spreadsheet, and JSON objects. */
+export interface Layout<T> {
+  names: string[];
+  /** The first line of a CSV file. */
+  heading: string;
+  /** Whether each column holds numbers. */
+  numeric: boolean[];
+  cells: (item: T) => Row;
+  json: (item: T) => string;
 }
 
-export const FORMATS = {
-  JSON: { mediaType: "application/json", head: "[\n", line: jsonRecord, separator: ",\n", tail: "\n]\n" },
+const COLUMNS = ["partition", "offset", "timestamp", "key", "value", "headers"];
+
+export const RECORD_LAYOUT: Layout<ShownRecord> = {
+  names: COLUMNS,
+  heading: COLUMNS.join(),
+  numeric: [true, true],
+  cells,
+  json: jsonRecord,
+};
+
+interface Format {
+  mediaType: string;
+  head: <T>(layout: Layout<T>) => string;
+  line: <T>(layout: Layout<T>, item: T, index: number) => string;
+  tail: string;
+  /** Turns the text into the file, unless it is the file. */
+  packer?: typeof workbook;
+}
+
+const FORMATS = {
+  JSON: {
+    mediaType: "application/json",
+    head: () => "[\n",
+    line: (layout, item, index) => (index > 0 ? ",\n" : "") + layout.json(item),
+    tail: "\n]\n",
+  },
   XLSX: {
     mediaType: XLSX_TYPE,
-    head: sheetRow(COLUMNS, []),
-    line: (record: ShownRecord): string => sheetRow(cells(record), [true, true]),
-    separator: "",
+    head: ({ names }) => sheetRow(names, []),
+    line: (layout, item, index) => {
+      if (index + 1 < SHEET_ROWS_MAX) return sheetRow(layout.cells(item), layout.numeric);
+      throw new Error(`A spreadsheet holds at most ${count(SHEET_ROWS_MAX)} rows. Export them as JSON or CSV.`);
+    },
     tail: "",
-    pack: workbookOf,
+    packer: workbook,
   },
-  // Excel needs the byte order mark to read UTF-8.
   CSV: {
     mediaType: "text/csv",
-    head: `\ufeff${COLUMNS.join()}\r\n`,
-    line: (record: ShownRecord): string => cells(record).map(csvCell).join(),
-    separator: "\r\n",
-    tail: "\r\n",
+    // Excel needs the byte order mark to read UTF-8.
+    head: ({ heading }) => `\ufeff${heading}\r\n`,
+    line: ({ cells, numeric }, item) => {
+      const cell = (text: string | null, column: number): string =>
+        numeric[column] && isNumberInSpreadsheet(text ?? "") ? `"${text}"` : csvCell(text);
+      return `${cells(item).map(cell).join()}\r\n`;
+    },
+    tail: "",
   },
 } satisfies Record<string, Format>;
 
-export function download(name: string, parts: BlobPart[], type: string): void {
-  const href = URL.createObjectURL(new Blob(parts, { type }));
-  Object.assign(document.createElement("a"), { href, download: name }).click();
-  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+export type FormatName = keyof typeof FORMATS;
+
+export interface Writer<T> {
+  add: (item: T) => void;
+  /** Takes what was added out of memory. Resolves to the number of items so far. */
+  flush: () => Promise<number>;
 }
 
-/** The file is made in the browser's memory. */
-const CHARACTERS_MAX = 100_000_000;
-
-export class Export {
-  private readonly parts: string[] = [];
-  private characters = 0;
-
-  constructor(private readonly format: Format) {}
-
-  add(record: ShownRecord): void {
-    const line = (this.parts.length > 0 ? this.format.separator : "") + this.format.line(record);
-    this.characters += line.length;
-    if (this.characters > CHARACTERS_MAX) {
-      throw new Error(
-        `The file would exceed 100 million characters after ${this.parts.length} records. Export fewer, or use thalweg consume.`,
-      );
-    }
-    this.parts.push(line);
-  }
-
-  download(name: string): void {
-    const { head, tail, mediaType, pack } = this.format;
-    const parts = [head, ...this.parts, tail];
-    download(name, pack ? [pack(parts.join(""))] : parts, mediaType);
+/** Downloads what `fill` adds, and resolves to the number of items. If `fill` fails, there is no file. */
+export async function exportFile<T>(
+  name: string,
+  formatName: FormatName,
+  layout: Layout<T>,
+  signal: AbortSignal,
+  fill: (writer: Writer<T>) => Promise<unknown>,
+): Promise<number> {
+  const format: Format = FORMATS[formatName];
+  const pack = format.packer?.() ?? ((text: string) => [new TextEncoder().encode(text)]);
+  const [spool, lines] = [await openSpool(), [format.head(layout)]];
+  let items = 0;
+  const flush = async (isLast = false): Promise<number> => {
+    signal.throwIfAborted();
+    for (const part of pack(lines.splice(0).join(""), isLast)) await spool.write(part as Uint8Array<ArrayBuffer>);
+    return items;
+  };
+  try {
+    await fill({ add: (item) => lines.push(format.line(layout, item, items++)), flush });
+    lines.push(format.tail);
+    await flush(true);
+    download(`${name}.${formatName.toLowerCase()}`, await spool.finish(), format.mediaType);
+    return items;
+  } catch (error) {
+    await spool.discard();
+    if ((error as Error).name !== "QuotaExceededError") throw error;
+    throw new Error(
+      `The browser has no room for the file after ${count(items)} rows. Free disk space, or export fewer.`,
+    );
   }
 }

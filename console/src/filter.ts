@@ -2,8 +2,7 @@
 
 import { Environment } from "@marcbachmann/cel-js";
 import { parse } from "lossless-json";
-import type { Content, ShownRecord } from "./decoding/record";
-import { bytesOf } from "./decoding/schema";
+import { bytesOf, type Content, type ShownRecord } from "./decoding";
 
 /** CEL interprets its syntax tree, so it runs under the content security policy. */
 function compile(expression: string): (variables: object) => unknown {
@@ -62,7 +61,7 @@ export class Filter {
 
   passes(record: ShownRecord): boolean {
     if (this.contains(record) && this.satisfies(record)) return true;
-    if (record.key.isUndecoded || record.value.isUndecoded) this.hasUndecoded = true;
+    if (record.key.error || record.value.error) this.hasUndecoded = true;
     return false;
   }
 

@@ -61,6 +61,8 @@ export interface Report {
   reported_at_ms: Int;
   /** The size of its local store, which has a minimum. */
   state_bytes: Int;
+  /** The rows that earlier runs have dropped. All other counts are of this run. */
+  dropped_before?: Int;
   sources: Source[];
   tables?: LakeTable[];
   /** Lists leave out these two. */
@@ -98,13 +100,48 @@ export function isBehind({ lag, report }: Job): boolean {
   return (lag ?? 0) > Math.max(LAG_MIN, CATCH_UP_SECONDS_MAX * (report?.rows_per_second ?? 0));
 }
 
+/** Its state, or what keeps it from making progress although its process is alive. */
+export function stateOf(job: Job): string {
+  const { state, report } = job;
+  if (["failed", "paused"].includes(state) || !report) return state;
+  if (report.error) return "retrying";
+  return state === "running" && report.rows_per_second === 0 && isBehind(job) ? "stalled" : state;
+}
+
+export interface Trouble {
+  tone: "warn" | "bad";
+  /** Follows the job's name. */
+  text: string;
+  cause?: string | null;
+}
+
+/** Why the job's results are not what its script says, if they are not. */
+export function troubleOf(job: Job): Trouble | undefined {
+  const { error: cause, upgrade, tables, warnings } = job.report ?? {};
+  const tableError = tables?.find((of) => of.error)?.error;
+  const byState: Record<string, Trouble> = {
+    failed: { tone: "bad", text: "has failed", cause },
+    retrying: { tone: "bad", text: "is stopped by an error, and retries", cause },
+    stalled: { tone: "warn", text: "has input, and reads none of it" },
+    pending: { tone: "warn", text: "waits for a worker" },
+    paused: { tone: "warn", text: "is paused" },
+  };
+  return (
+    byState[stateOf(job)] ??
+    (tableError ? { tone: "bad", text: "cannot write a table", cause: tableError } : undefined) ??
+    (upgrade?.error ? { tone: "warn", text: "still runs its previous version", cause: upgrade.error } : undefined) ??
+    (warnings?.[0] ? { tone: "warn", text: "has a warning", cause: warnings[0] } : undefined)
+  );
+}
+
 export function isBlocked({ back_pressure }: Report | Operator): boolean {
   return back_pressure > 0.5;
 }
 
 /** The rows that are missing from its results. */
-export function dropped({ sources, operators = [] }: Report): bigint {
+export function dropped({ sources, operators = [], dropped_before = 0 }: Report): bigint {
   const counts = [
+    dropped_before,
     ...sources.flatMap((of) => [of.dead_letters, of.skipped]),
     ...operators.flatMap((of) => [of.late_rows, of.timeless_rows ?? 0]),
   ];

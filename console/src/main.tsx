@@ -3,8 +3,10 @@
 import { render, type VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { type HttpError, request, UNAUTHENTICATED } from "./api";
-import { Field, Form } from "./components/action";
+import { Field, Form, ONCE } from "./components/action";
+import { LastOutcome } from "./components/outcome";
 import { Alert, Empty } from "./components/page";
+import { deleteDownloads } from "./download";
 import { Acls, Users } from "./pages/access";
 import { BalancePage } from "./pages/balance";
 import { BrokerPage } from "./pages/broker";
@@ -98,6 +100,11 @@ function SignIn({ refusal }: { refusal?: Error }): VNode {
   );
 }
 
+async function signOut(): Promise<void> {
+  await deleteDownloads("all");
+  await request("DELETE", "session").finally(() => location.reload());
+}
+
 function Frame({ session }: { session: Session }): VNode {
   const [first = "cluster", name] = useRoute().segments;
   const section = SECTIONS.find(({ title }) => title.toLowerCase() === first);
@@ -120,7 +127,7 @@ function Frame({ session }: { session: Session }): VNode {
         <footer>
           <span class="muted">{session.principal}</span>
           {session.signed_in && (
-            <button type="button" onClick={() => request("DELETE", "session").finally(() => location.reload())}>
+            <button type="button" onClick={signOut} {...ONCE}>
               Sign out
             </button>
           )}
@@ -131,6 +138,7 @@ function Frame({ session }: { session: Session }): VNode {
         {!section && <Empty title="No such page">Choose a section in the navigation.</Empty>}
         {section && (section.Item && name ? <section.Item key={name} name={name} /> : <section.List />)}
       </main>
+      <LastOutcome />
     </div>
   );
 }
@@ -146,4 +154,5 @@ function Console(): VNode {
   return session ? <Frame session={session} /> : <Alert error={error} />;
 }
 
+deleteDownloads("expired");
 render(<Console />, document.body);

@@ -2,7 +2,7 @@
 
 import { type Listing, type Parameters, request, withQuery } from "./api";
 
-const DEFAULT_POOL = "default";
+export const DEFAULT_POOL = "default";
 const KEY = "pool";
 
 let visible: string[] = [];

@@ -1,13 +1,17 @@
 // Data that is loaded again while the page is visible.
 
-import { useCallback, useEffect, useMemo, useState } from "preact/hooks";
-import { HttpError, request } from "./api";
+import { useCallback, useEffect, useState } from "preact/hooks";
+import { get, HttpError, request } from "./api";
 
 const REFRESH_MS = 2000;
+/** Data is old once its renewal takes longer. A broker that hangs gives no error. */
+const LATE_MS = 10_000;
 
 export interface Resource<T> {
   data?: T;
   error?: Error;
+  /** When the data came, in milliseconds since 1970. */
+  loadedAt?: number;
   /** Whether the data is still that of an earlier request. */
   isStale?: boolean;
   reload: () => void;
@@ -30,7 +34,7 @@ export function usePolled<T>(
   load: (signal: AbortSignal) => Promise<T>,
   pace: number | Pace<T> = REFRESH_MS,
 ): Resource<T> {
-  const [state, setState] = useState<{ data?: T; error?: Error; source?: typeof load }>({});
+  const [state, setState] = useState<{ data?: T; error?: Error; loadedAt?: number; source?: typeof load }>({});
   const [round, setRound] = useState(0);
   useEffect(() => {
     const controller = new AbortController();
@@ -39,43 +43,34 @@ export function usePolled<T>(
       while (!signal.aborted) {
         const started = performance.now();
         let data: T | undefined;
+        const late = setTimeout(() => {
+          const error = new HttpError(0, "The broker has not responded yet.");
+          if (!signal.aborted) setState((last) => (last.loadedAt ? { error, ...last } : last));
+        }, LATE_MS);
         try {
           data = await load(signal);
-          if (!signal.aborted) setState({ data, source: load });
+          if (!signal.aborted) setState({ data, loadedAt: Date.now(), source: load });
         } catch (error) {
           if (!signal.aborted) setState((last) => ({ ...last, error: error as Error }));
         }
+        clearTimeout(late);
         const elapsedMs = performance.now() - started;
-        await pause(typeof pace === "number" ? backOff(pace, elapsedMs) : pace(elapsedMs, data));
+        // A request that has waited for an outage says nothing about the broker's load.
+        const costMs = elapsedMs > LATE_MS ? 0 : elapsedMs;
+        await pause(typeof pace === "number" ? backOff(pace, costMs) : pace(elapsedMs, data));
       }
     })();
     return () => controller.abort();
   }, [load, pace, round]);
-  const { data, error, source } = state;
-  return { data, error, isStale: source !== load, reload: () => setRound((last) => last + 1) };
+  const { data, error, loadedAt, source } = state;
+  return { data, error, loadedAt, isStale: source !== load, reload: () => setRound((last) => last + 1) };
 }
 
 export function useResource<T>(route: string, refreshMs?: number): Resource<T> {
   return usePolled(
-    useCallback((signal: AbortSignal) => request<T>("GET", route, undefined, signal), [route]),
+    useCallback((signal: AbortSignal) => get<T>(route, signal), [route]),
     refreshMs,
   );
-}
-
-/** As `useResource`, but a denied request is not repeated, because each denial is audited. */
-export function useIfAllowed<T>(route: string): Resource<T | undefined> {
-  const load = useMemo(() => {
-    let isDenied = false;
-    return async (signal: AbortSignal): Promise<T | undefined> => {
-      try {
-        return isDenied ? undefined : await request<T>("GET", route, undefined, signal);
-      } catch (error) {
-        isDenied = error instanceof HttpError && error.status === 403;
-        throw error;
-      }
-    };
-  }, [route]);
-  return usePolled(load);
 }
 
 /** Loads a route once, for data that is costly or needs a right that the user may lack. */

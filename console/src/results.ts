@@ -1,9 +1,8 @@
 // Sorts and exports the result of a query. Values are text throughout, so none is rounded.
 
-import { download } from "./export";
-import { csvCell, isNumberInSpreadsheet } from "./spreadsheet";
+import type { Layout } from "./export";
+import { csvCell } from "./spreadsheet";
 import type { Result, Row } from "./sql";
-import { workbook, XLSX_TYPE } from "./workbook";
 
 const DECIMAL = /^(-?\d+)(?:\.(\d+))?$/;
 const JSON_NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)?$/i;
@@ -21,47 +20,49 @@ function compareNumbers(a: string, b: string): number {
   return compare(scaled(left), scaled(right));
 }
 
+/** As in SQL, a month counts 30 days. The single letters are those of ISO 8601, which has no minutes here. */
+const SECONDS: Record<string, number> = { y: 31_104_000, mo: 2_592_000, d: 86_400, h: 3600, mi: 60, s: 1 };
+
+/** The length of `1 year 2 mons -3 days +04:05:06.5`, of `3 days 4 hours`, or of `-P3DT6.5S`. */
+function secondsOf(interval: string): number {
+  let total = 0;
+  for (const [, number, unit = ""] of interval.toLowerCase().matchAll(/(-?[\d.]+) ?(y|mo|d|h|mi|s)/g)) {
+    total += Number(number) * (SECONDS[unit] ?? 0);
+  }
+  const [, sign, hours = 0, minutes = 0, seconds = 0] = /(-?)(\d+):(\d+):([\d.]+)/.exec(interval) ?? [];
+  total += (sign ? -1 : 1) * (3600 * Number(hours) + 60 * Number(minutes) + Number(seconds));
+  return interval.startsWith("-P") ? -total : total;
+}
+
+const compareIntervals = (a: string, b: string): number => compare(secondsOf(a), secondsOf(b));
+
 /** `sort` is the index of a column, with `-` before it for descending order. NULL comes last. */
-export function sortedRows({ columns, rows }: Result, sort: string | null): Row[] {
+export function sortedRows({ columns, kinds, rows }: Result, sort: string | null): Row[] {
   if (sort === null) return rows;
   const [column, sign] = [Math.abs(Number(sort)), sort.startsWith("-") ? -1 : 1];
-  const order = columns[column]?.[1] ? compareNumbers : compare;
+  const order = columns[column]?.[1] ? compareNumbers : kinds?.[column] === "interval" ? compareIntervals : compare;
   return rows.toSorted((left, right) => {
     const [a, b] = [left[column] ?? null, right[column] ?? null];
     return a === null || b === null ? compare(a === null, b === null) : sign * order(a, b);
   });
 }
 
-function csv({ columns, rows }: Result): string {
-  const cell = (text: string | null, column: number): string =>
-    columns[column]?.[1] && isNumberInSpreadsheet(text ?? "") ? `"${text}"` : csvCell(text);
-  const cells = [columns.map(([name]) => csvCell(name)), ...rows.map((row) => row.map(cell))];
-  const lines = cells.map((row) => `${row.join()}\r\n`);
-  return `\ufeff${lines.join("")}`;
-}
-
-/** An array of objects. A column whose name is taken gets underscores after it. */
-function json({ columns, rows }: Result): string {
-  const names: string[] = [];
+/** In JSON, each row is an object, and a column whose name is taken gets underscores after it. */
+export function layoutOf({ columns, kinds }: Result): Layout<Row> {
+  const keys: string[] = [];
   for (let [name] of columns) {
-    while (names.includes(name)) name += "_";
-    names.push(name);
+    while (keys.includes(name)) name += "_";
+    keys.push(name);
   }
   const field = (text: string | null, column: number): string => {
-    const isNumber = columns[column]?.[1] && JSON_NUMBER.test(text ?? "");
-    return `${JSON.stringify(names[column])}:${isNumber ? text : JSON.stringify(text)}`;
+    const isJson = kinds?.[column] === "json" || (columns[column]?.[1] && JSON_NUMBER.test(text ?? ""));
+    return `${JSON.stringify(keys[column])}:${isJson ? text : JSON.stringify(text)}`;
   };
-  return `[\n${rows.map((row) => `{${row.map(field).join()}}`).join(",\n")}\n]\n`;
-}
-
-/** The file's media type and content, by the extension of its name. */
-export const RESULT_FORMATS = {
-  XLSX: [XLSX_TYPE, workbook],
-  CSV: ["text/csv", csv],
-  JSON: ["application/json", json],
-} satisfies Record<string, [string, (result: Result) => BlobPart]>;
-
-export function exportResult(result: Result, format: keyof typeof RESULT_FORMATS): void {
-  const [mediaType, write] = RESULT_FORMATS[format];
-  download(`result.${format.toLowerCase()}`, [write(result)], mediaType);
+  return {
+    names: columns.map(([name]) => name),
+    heading: columns.map(([name]) => csvCell(name)).join(),
+    numeric: columns.map(([, isNumber]) => isNumber),
+    cells: (row) => row,
+    json: (row) => `{${row.map(field).join()}}`,
+  };
 }

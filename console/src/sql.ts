@@ -9,6 +9,8 @@ export type Row = (string | null)[];
 export interface Result {
   /** The name of each, and whether it is a number. */
   columns: [string, boolean][];
+  /** What the text of each column stands for. A worker of 0.6.0 does not say. */
+  kinds?: ("number" | "json" | "interval" | "text")[];
   rows: Row[];
 }
 
@@ -32,6 +34,8 @@ export interface Run {
   /** What statements have changed, and warnings about the tables that they read. */
   messages: Message[];
   error?: HttpError;
+  /** Its statements. */
+  sql: string;
   /** How long it took, once it has ended. */
   elapsedMs?: number;
 }
@@ -61,7 +65,9 @@ export function quoted(name: string): string {
 async function* linesOf(response: Response): AsyncGenerator<Line> {
   const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
-  for (let chunk = await reader?.read(); chunk?.value !== undefined; chunk = await reader?.read()) {
+  // The caller notices a connection that breaks, because the last line is missing.
+  const read = () => reader?.read().catch(() => undefined);
+  for (let chunk = await read(); chunk?.value !== undefined; chunk = await read()) {
     const lines = chunk.value.split("\n");
     lines[0] = rest + lines[0];
     rest = lines.pop() ?? "";
@@ -75,18 +81,21 @@ type Output = Pick<Run, "results" | "messages">;
 async function follow(
   sql: string,
   { results, messages }: Output,
-  changed: () => void,
+  changed: () => unknown,
   signal?: AbortSignal,
+  isExport?: true,
 ): Promise<Run["state"]> {
-  const response = await send("POST", inPool("sql"), { sql, zone: zone() }, signal);
-  for await (const { columns, rows, notice, completed, done, error } of linesOf(response)) {
+  const response = await send("POST", inPool("sql"), { sql, zone: zone(), export: isExport }, signal);
+  for await (const { columns, kinds, rows, notice, completed, done, error } of linesOf(response)) {
     if (error) throw new HttpError(422, error.message, error.position);
     if (done) return done.truncated ? "truncated" : "finished";
     const text = notice ?? completed;
     if (text) messages.push({ text, isChange: !notice });
     if (columns) results.push({ columns, rows: [] });
-    results.at(-1)?.rows.push(...(rows ?? []));
-    changed();
+    const result = results.at(-1);
+    if (result && kinds) result.kinds = kinds;
+    for (const row of rows ?? []) result?.rows.push(row);
+    await changed();
   }
   throw new HttpError(0, "The connection has ended before the query did.");
 }
@@ -94,7 +103,24 @@ async function follow(
 /** The whole results of statements that end by themselves. */
 export async function runToEnd(sql: string, signal?: AbortSignal): Promise<Run> {
   const output: Output = { results: [], messages: [] };
-  return { state: await follow(sql, output, () => {}, signal), ...output };
+  return { state: await follow(sql, output, () => {}, signal), sql, ...output };
+}
+
+/** Passes the rows of the first result to `take` as they arrive, with the limits of an export. Fails unless these are all. */
+export async function streamRows(sql: string, signal: AbortSignal, take: (rows: Row[]) => unknown): Promise<void> {
+  const output: Output = { results: [], messages: [] };
+  const state = await follow(sql, output, () => take(output.results[0]?.rows.splice(0) ?? []), signal, true);
+  if (state === "truncated") {
+    throw new Error(
+      "The result exceeds a million rows or 128 MiB, or a row exceeds 8 MiB. Select less, or use thalweg-flow sql.",
+    );
+  }
+}
+
+/** Whether running the statements again could repeat a change. One that was interrupted may have made it. */
+export function mayHaveChanged({ state, results, messages, error }: Run): boolean {
+  const isInterrupted = state === "canceled" || error?.status === 0;
+  return messages.some(({ isChange }) => isChange) || (isInterrupted && results.length === 0);
 }
 
 /** The rows of one statement that ends by itself. */
@@ -102,9 +128,18 @@ export async function rowsOf(sql: string, signal?: AbortSignal): Promise<Row[]> 
   return (await runToEnd(sql, signal)).results[0]?.rows ?? [];
 }
 
+interface Runner {
+  run?: Run;
+  /** The same, without waiting for the next rendering. */
+  latest: { current: Run | undefined };
+  start: (sql: string) => void;
+  cancel: () => void;
+}
+
 /** One query at a time. Leaving the page cancels it. */
-export function useSql(): { run?: Run; start: (sql: string) => void; cancel: () => void } {
+export function useSql(): Runner {
   const [run, setRun] = useState<Run>();
+  const latest = useRef<Run | undefined>(undefined);
   const current = useRef<AbortController>(undefined);
   const cancel = useCallback(() => current.current?.abort(), []);
   const start = useCallback((sql: string) => {
@@ -115,7 +150,9 @@ export function useSql(): { run?: Run; start: (sql: string) => void; cancel: () 
     const started = performance.now();
     const show = (state: Run["state"], error?: HttpError): void => {
       const elapsedMs = state === "running" ? undefined : performance.now() - started;
-      if (current.current === controller) setRun({ state, ...output, error, elapsedMs });
+      if (current.current !== controller) return;
+      latest.current = { state, sql, ...output, error, elapsedMs };
+      setRun(latest.current);
     };
     show("running");
     follow(sql, output, () => show("running"), controller.signal).then(show, (error) =>
@@ -123,5 +160,5 @@ export function useSql(): { run?: Run; start: (sql: string) => void; cancel: () 
     );
   }, []);
   useEffect(() => cancel, [cancel]);
-  return { run, start, cancel };
+  return { run, latest, start, cancel };
 }

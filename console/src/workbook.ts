@@ -1,13 +1,17 @@
 // Rows as an XLSX file. Unlike CSV, it has a type for each cell, so text never becomes a date, a number or a formula.
 
-import { strToU8, zipSync } from "fflate";
+import { strToU8, Zip, ZipDeflate } from "fflate";
 import { isNumberInSpreadsheet } from "./spreadsheet";
-import type { Result } from "./sql";
 
 export const XLSX_TYPE = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 
 /** Excel cuts a longer text. */
 const CELL_CHARACTERS_MAX = 32_767;
+
+/** Of a sheet, with its heading. */
+export const SHEET_ROWS_MAX = 1 << 20;
+/** Of a file in a plain ZIP archive. */
+const SHEET_BYTES_MAX = 2 ** 32 - 2 ** 20;
 
 const SCHEMAS = "http://schemas.openxmlformats.org";
 const MAIN = `${SCHEMAS}/spreadsheetml/2006/main`;
@@ -48,14 +52,28 @@ export function sheetRow(texts: (string | null)[], numeric: boolean[]): string {
   return `<row>${texts.map((text, column) => cell(text, numeric[column] ?? false)).join("")}</row>`;
 }
 
-export function workbook({ columns, rows }: Result): Uint8Array<ArrayBuffer> {
-  const names = columns.map(([name]) => name);
-  const numeric = columns.map(([, isNumber]) => isNumber);
-  return workbookOf(sheetRow(names, []) + rows.map((row) => sheetRow(row, numeric)).join(""));
-}
-
-/** Returns the file for rows that `sheetRow` has written. */
-export function workbookOf(data: string): Uint8Array<ArrayBuffer> {
-  const parts = { ...FRAME, "xl/sheet.xml": `<worksheet xmlns="${MAIN}"><sheetData>${data}</sheetData></worksheet>` };
-  return new Uint8Array(zipSync(Object.fromEntries(Object.entries(parts).map(([name, xml]) => [name, strToU8(xml)]))));
+/** Packs the rows that `sheetRow` has written. Each call returns the next bytes of the file. */
+export function workbook(): (rows: string, isLast: boolean) => Uint8Array[] {
+  const packed: Uint8Array[] = [];
+  const zip = new Zip((error, bytes) => {
+    if (error) throw error;
+    packed.push(bytes);
+  });
+  const begin = (name: string, xml: string, isWhole: boolean): ZipDeflate => {
+    const file = new ZipDeflate(name, { level: 3 });
+    zip.add(file);
+    file.push(strToU8(xml), isWhole);
+    return file;
+  };
+  for (const [name, xml] of Object.entries(FRAME)) begin(name, xml, true);
+  const sheet = begin("xl/sheet.xml", `<worksheet xmlns="${MAIN}"><sheetData>`, false);
+  let size = 0;
+  return (rows, isLast) => {
+    const bytes = strToU8(isLast ? `${rows}</sheetData></worksheet>` : rows);
+    size += bytes.length;
+    if (size > SHEET_BYTES_MAX) throw new Error("A spreadsheet cannot hold more than 4 GiB. Export it as JSON or CSV.");
+    sheet.push(bytes, isLast);
+    if (isLast) zip.end();
+    return packed.splice(0);
+  };
 }

@@ -22,7 +22,7 @@ const broker = (id: number): Locator => page.getByRole("row").filter({ hasText: 
 const column = (number: number): string => `tr:has(.buttons) > td:nth-child(${number})`;
 const [STATES, LEADERS, REPLICAS] = [column(2), column(4), column(5)];
 
-const throttle = (bytes: number): void =>
+const throttle = (bytes: number): string =>
   cluster.command("config", "set", "broker", "", `thalweg.balancer.bytes.per.second=${bytes}`);
 
 async function confirm(...verbs: string[]): Promise<void> {

@@ -35,8 +35,10 @@ export async function freePort(): Promise<number> {
   return port;
 }
 
+export const browserPath = (): string => execSync("command -v chromium").toString().trim();
+
 export function launchBrowser(): Promise<Browser> {
-  return chromium.launch({ executablePath: execSync("command -v chromium").toString().trim() });
+  return chromium.launch({ executablePath: browserPath() });
 }
 
 /** Replaces the text of the SQL editor. */
@@ -96,7 +98,7 @@ export async function startBroker(overrides?: (kafka: string) => string[]): Prom
     },
     deploy: (file, text, pool = "default") => {
       writeFileSync(join(directory, file), text);
-      execFileSync(flow, ["deploy", file, "--pool", pool, ...connection], { cwd: directory });
+      execFileSync(flow, ["deploy", file, "--allow-password", "--pool", pool, ...connection], { cwd: directory });
     },
     run: (file, text) => {
       writeFileSync(join(directory, file), text);

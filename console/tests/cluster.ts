@@ -12,15 +12,25 @@ import type { Locator, Page } from "playwright-core";
 import { freePort, launchBrowser } from "./broker.js";
 
 const PATIENCE_MS = 90_000;
+/** The worker's place among the running nodes. */
+const WORKER = 0;
 
 export interface Cluster {
   /** The HTTP address of node 1. */
   url: string;
+  /** The address of its Kafka listener. */
+  kafka: string;
   /** Sends a request to node 1, and asserts that it succeeds. A string is sent as it is. */
   send: (method: string, path: string, body?: unknown) => Promise<string>;
   post: (route: string, body: unknown) => Promise<string>;
-  /** Runs `thalweg` against node 1. */
-  command: (...words: string[]) => void;
+  /** Runs `thalweg` against node 1, and returns its output. */
+  command: (...words: string[]) => string;
+  /** The same, with an input. */
+  feed: (input: string, ...words: string[]) => string;
+  /** Starts a worker that also runs the console's SQL. */
+  startWorker: () => void;
+  /** Sends a signal to a node. */
+  signal: (id: number, name: NodeJS.Signals) => void;
   /** Nodes count from 1. */
   kill: (id: number) => Promise<void>;
   start: (id: number) => Promise<void>;
@@ -82,7 +92,7 @@ export async function startCluster(size: number, settings: string[] = []): Promi
     if (child?.kill("SIGKILL")) await once(child, "exit");
   };
   after(async () => {
-    await Promise.all(nodes.map((of) => kill(of.id)));
+    await Promise.all([...running.keys()].map(kill));
     rmSync(directory, { recursive: true });
   });
   await Promise.all(nodes.map((of) => start(of.id)));
@@ -98,9 +108,85 @@ export async function startCluster(size: number, settings: string[] = []): Promi
     assert.ok(response.ok, `${method} ${path}: ${text}`);
     return text;
   };
-  const command = (...words: string[]): void =>
-    void execFileSync(process.env.THALWEG_BIN ?? "", ["-b", `127.0.0.1:${nodes[0].kafka}`, ...words]);
-  return { url, send, command, post: (route, body) => send("POST", `/api/v1/${route}`, body), kill, start };
+  const bootstrap = ["-b", `127.0.0.1:${nodes[0].kafka}`];
+  const feed = (input: string, ...words: string[]): string =>
+    execFileSync(process.env.THALWEG_BIN ?? "", [...bootstrap, ...words], {
+      input,
+      maxBuffer: 1 << 28,
+      stdio: "pipe",
+    }).toString();
+  const startWorker = (): void => {
+    const options = ["worker", "--console", "on", ...bootstrap];
+    running.set(WORKER, spawn(process.env.THALWEG_FLOW_BIN ?? "", options, { cwd: directory, stdio: "ignore" }));
+  };
+  return {
+    url,
+    kafka: bootstrap[1],
+    send,
+    feed,
+    command: (...words) => feed("", ...words),
+    post: (route, body) => send("POST", `/api/v1/${route}`, body),
+    startWorker,
+    signal: (id, name) => running.get(id)?.kill(name),
+    kill,
+    start,
+  };
+}
+
+export interface Team extends Cluster {
+  /** Gives a user rights such as `read topic shop`. The name of a topic is a prefix. */
+  grant: (user: string, ...rights: string[]) => Promise<void>;
+  /** Loads the console as a user, whom it creates. Without a name, it is the super user. */
+  signIn: (page: Page, user?: string) => Promise<void>;
+}
+
+/** Three nodes with ACLs. Clients without credentials, such as the test itself, are super users. */
+export async function startTeam(settings: string[] = []): Promise<Team> {
+  const cluster = await startCluster(3, [
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users=User:ANONYMOUS",
+    ...settings,
+  ]);
+  const grant = async (user: string, ...rights: string[]): Promise<void> => {
+    for (const [operation, resource_type, resource_name = "kafka-cluster"] of rights.map((it) => it.split(" "))) {
+      const pattern_type = resource_type === "topic" && !resource_name.startsWith("_") ? "prefixed" : "literal";
+      await cluster.post("acls", { principal: `User:${user}`, operation, resource_type, resource_name, pattern_type });
+    }
+  };
+  const signIn = async (page: Page, username?: string): Promise<void> => {
+    await page.goto("about:blank");
+    await page.context().clearCookies();
+    if (username) {
+      await cluster.send("PUT", `/api/v1/users/${username}`, { password: "pw" });
+      const data = { username, password: "pw" };
+      await eventually(async () =>
+        assert.ok((await page.request.post(`${cluster.url}/api/v1/session`, { data })).ok()),
+      );
+    }
+    await page.goto(`${cluster.url}/ui/`);
+    await page.getByText(`User:${username ?? "ANONYMOUS"}`).waitFor();
+  };
+  await eventually(() => cluster.send("PUT", "/api/v1/users/reader", { password: "pw" }));
+  return { ...cluster, grant, signIn };
+}
+
+/** Numbers from 0 to below `limit`, which are the same for the same seed. */
+export function seeded(seed: number): (limit: number) => number {
+  let state = seed;
+  return (limit) => {
+    state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
+    return Math.floor((state / 2 ** 32) * limit);
+  };
+}
+
+/** Exports what the page shows, and returns the path of the file. */
+export async function exportFrom(page: Page, format: string, limit?: number): Promise<string> {
+  await page.getByRole("button", { name: "Export", exact: true }).click();
+  await page.getByLabel("Format").selectOption(format);
+  if (limit) await page.getByLabel(/^Only the/).fill(String(limit));
+  const downloaded = page.waitForEvent("download");
+  await page.getByRole("button", { name: "Download" }).click();
+  return (await downloaded).path();
 }
 
 export interface Visit {

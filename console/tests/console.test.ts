@@ -111,7 +111,7 @@ test("records are paged, searched, found by time and tailed", async () => {
   await open("topics/events");
   await page.locator("summary").first().getByText("event-149.").waitFor();
   await open("topics/events?from=oldest");
-  await page.getByRole("link", { name: "Next records" }).click();
+  await click("Newer records");
   await seeRecords(50);
   await page.getByLabel("Start at").selectOption("time");
   await page.getByLabel("Time", { exact: true }).fill("2030-01-01T15:20");
@@ -125,10 +125,10 @@ test("records are paged, searched, found by time and tailed", async () => {
   await page.keyboard.press("Enter");
   await seeRecords(1);
   await click("Live tail");
-  await see("Waiting for records");
+  await see("1 matching record, the newest");
   await post("topics/events/records", [{ value: "other" }, { value: `event-7.${"x".repeat(5000)}the end` }]);
-  await seeRecords(1);
-  await page.locator("summary").click();
+  await seeRecords(2);
+  await page.locator("summary").first().click();
   await click("Show all 4.9 KiB");
   await see("the end");
   await page.locator(".stats svg").waitFor();
@@ -241,7 +241,7 @@ test("schemas are registered, and decode records", async () => {
   await see(
     'Avro 1 {"id":-9223372036854775808,"price":-0.05,"tags":{"é":[1.5]},"state":"PAID","parent":{"id":1,"price":12.30,',
   );
-  await see('Protobuf 3 {"total":{"cents":"7"},"at":"1970-01-01T00:00:01Z"}');
+  await see('Protobuf B 3 {"total":{"cents":7},"at":"1970-01-01T00:00:01Z"}');
   await see("JSON 4 [1]");
   await see("hex 00 00 00 00 63 ff");
   await click("Produce");
@@ -261,10 +261,10 @@ test("records of the schemas that Connect and Java write show their own values",
   const entry = "message KvEntry { option map_entry = true; string key = 1; string value = 2; }";
   const nested = "message A { string a = 1; } message B { string b = 1; }";
   const connect = 'import "confluent/meta.proto"; import "google/type/date.proto";';
-  const cases: [[string, string], string, string][] = [
+  const cases: [[string, string], string, string, string?][] = [
     [proto3("message M { string user_id = 1; string userId = 2; }"), "000a0141120142", '{"user_id":"A","userId":"B"}'],
-    [proto3(`message M { repeated KvEntry kv = 1; ${entry} ${nested} }`), "0400020a0178", '{"a":"x"}'],
-    [proto3(`message M { map<string, string> kv = 1; ${nested} }`), "0400020a0179", '{"b":"y"}'],
+    [proto3(`message M { repeated KvEntry kv = 1; ${entry} ${nested} }`), "0400020a0178", '{"a":"x"}', "M.A "],
+    [proto3(`message M { map<string, string> kv = 1; ${nested} }`), "0400020a0179", '{"b":"y"}', "M.B "],
     [
       proto3(`${connect} message M { google.type.Date d = 1 [(confluent.field_meta) = { doc: "a" }]; }`),
       "000a021003",
@@ -274,11 +274,11 @@ test("records of the schemas that Connect and Java write show their own values",
     [["AVRO", '"float"'], "cdcccc3d", "0.1"],
   ];
   const shown = [];
-  for (const [index, [[schemaType, schema], payload, json]] of cases.entries()) {
+  for (const [index, [[schemaType, schema], payload, json, message = ""]] of cases.entries()) {
     const { id } = JSON.parse(await broker.send("POST", `/subjects/case${index}/versions`, { schemaType, schema }));
     const bytes = Buffer.from(id.toString(16).padStart(10, "0") + payload, "hex");
     await post("topics/t13/records", [{ value_base64: bytes.toString("base64") }]);
-    shown.push(`${schemaType === "AVRO" ? "Avro" : "Protobuf"} ${id} ${json}`);
+    shown.push(`${schemaType === "AVRO" ? "Avro" : "Protobuf"} ${message}${id} ${json}`);
   }
   await open("topics/t13");
   for (const text of shown) await see(text);
@@ -339,7 +339,7 @@ test("queries show their rows as they arrive, are canceled, and locate their err
   await see(/^Canceled$/);
   await runSql("CREATE TABLE g (n INT) WITH ('connector' = 'datagen', 'rows-per-second' = '1000000'); SELECT n FROM g");
   await see("Stopped at the limit");
-  await see("1–50 of 10,000 rows");
+  await see("1–50 of the first 10,000 rows");
 });
 
 test("connectors and dataflows show their steps, bad records and state", async () => {

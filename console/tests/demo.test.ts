@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 import { strFromU8, unzipSync } from "fflate";
 import { writeSql } from "./broker.js";
-import { eventually, visit } from "./cluster.js";
+import { eventually, exportFrom, visit } from "./cluster.js";
 import { startDemo } from "./demo.js";
 
 const demo = await startDemo();
@@ -20,10 +20,7 @@ async function run(sql: string): Promise<void> {
 }
 
 async function exported(format: string): Promise<Buffer> {
-  await click("Export");
-  await page.getByLabel("Format").selectOption(format);
-  const [download] = await Promise.all([page.waitForEvent("download"), click("Download")]);
-  return readFileSync(await download.path());
+  return readFileSync(await exportFrom(page, format));
 }
 
 test("the link that the demo prints shows totals that grow without a click", async () => {

@@ -99,7 +99,9 @@ test("a job is paused, resumed and deleted with its state, and shows its script 
 test("a failed job has no lag, leads to its error, and is repaired in the editor", async () => {
   broker.deploy("strict.sql", counter("bad"));
   await open("cluster");
-  await page.getByRole("link", { name: "1 failed job" }).click();
+  await see("Job strict has failed");
+  await see("Unhealthy");
+  await open("jobs");
   await row("failed").getByText("unknown").waitFor();
   await row("strict").getByRole("link", { name: "failed" }).click();
   await row("failed").getByText(MARKUP).waitFor();
@@ -111,7 +113,7 @@ test("a failed job has no lag, leads to its error, and is repaired in the editor
   await writeSql(page, counter("bad", ", 'scan.dead-letter-topic' = 'rejects'"));
   await click("Deploy as job");
   await page.getByLabel("Replace a job").check();
-  await click("Deploy", page.getByRole("dialog"));
+  await click("Plan", page.getByRole("dialog"));
   await page.getByText("This is the plan").waitFor();
   await click("Deploy", page.getByRole("dialog"));
   await stat("Dropped rows").getByRole("link", { name: "1" }).waitFor();
@@ -135,7 +137,7 @@ test("Run creates and drops tables, and a change shows its plan and its replay",
   await click("Deploy as job");
   await page.getByLabel("Job name").fill("taps_total");
   await page.getByLabel("Replace a job").check();
-  await click("Deploy", page.getByRole("dialog"));
+  await click("Plan", page.getByRole("dialog"));
   await page.getByRole("log").getByText("rebuild").waitFor();
   await click("Deploy", page.getByRole("dialog"));
   await page.getByRole("link", { name: "Tables" }).click();

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { strFromU8, unzipSync } from "fflate";
-import { startCluster, visit } from "./cluster.js";
+import { exportFrom, startCluster, visit } from "./cluster.js";
 
 const cluster = await startCluster(1);
 const { post } = cluster;
@@ -28,12 +28,8 @@ async function enter(label: string, text: string): Promise<void> {
   await page.keyboard.press("Enter");
 }
 
-async function exported(format: string, limit = "1000"): Promise<string> {
-  await click("Export");
-  await page.getByLabel("Format").selectOption(format);
-  await page.getByLabel("Most records").fill(limit);
-  const [download] = await Promise.all([page.waitForEvent("download"), click("Download")]);
-  const file = readFileSync(await download.path());
+async function exported(format: string, limit?: number): Promise<string> {
+  const file = readFileSync(await exportFrom(page, format, limit));
   return format === "XLSX" ? strFromU8(unzipSync(file)["xl/sheet.xml"]) : file.toString();
 }
 
@@ -59,9 +55,9 @@ test("a search sees decoded values, newest first across partitions of unequal ra
   await shows(KEYS, refunded.slice(0, 100));
   assert.equal(await page.getByLabel("Start at").inputValue(), "newest");
   await click("Older records");
-  await shows(KEYS, refunded.slice(0, 200));
+  await shows(KEYS, refunded.slice(100, 200));
   await click("Older records");
-  await shows(KEYS, refunded);
+  await shows(KEYS, refunded.slice(200));
   await page.getByRole("button", { name: "Older records" }).waitFor({ state: "hidden" });
 
   await enter("Search records", "700007");
@@ -72,21 +68,11 @@ test("a search sees decoded values, newest first across partitions of unequal ra
 
 test("reading forward with a search continues without a gap or a repetition", async () => {
   await open("topics/orders?from=oldest&search=REFUNDED");
-  const seen: string[] = [];
-  for (const count of [100, 100, 31]) {
-    if (seen.length > 0) await page.getByRole("link", { name: "Next records" }).click();
-    await page.waitForFunction(
-      ([selector, old]) => {
-        const first = document.querySelector(selector)?.textContent?.trim();
-        return first && !old.includes(first) && document.body.textContent?.includes("matching records");
-      },
-      [KEYS, seen] as const,
-    );
-    const keys = await page.locator(KEYS).allTextContents();
-    assert.equal(keys.length, count);
-    seen.push(...keys.map((key) => key.trim()));
+  const refunded = orders((n) => n % 13 === 0).reverse();
+  for (const first of [0, 100, 200]) {
+    if (first > 0) await click("Newer records");
+    await shows(KEYS, refunded.slice(first, first + 100));
   }
-  assert.deepEqual(seen.sort(), orders((n) => n % 13 === 0).sort());
 });
 
 test("an expression filters by exact numbers, headers and time, and says when it fails", async () => {
@@ -158,16 +144,16 @@ test("exports have whole values and exact numbers, and no formulas", async () =>
   );
   const cells = [`"'=1+1"`, `"' @SUM(A1)"`, '"-5"', `"'9007199254740993"`, `"'007"`, '"a,""b""\nc"', ""];
   const lines = cells.map((cell, n) => `"0","${n}","2020-01-01T00:00:00.000Z",${n === 0 ? `"'+k"` : ""},${cell},\r\n`);
-  assert.equal(await exported("CSV", "7"), `\ufeffpartition,offset,timestamp,key,value,headers\r\n${lines.join("")}`);
+  assert.equal(await exported("CSV", 7), `\ufeffpartition,offset,timestamp,key,value,headers\r\n${lines.join("")}`);
 
   await open("topics/orders?search=REFUNDED");
   await see("100 matching records");
   const found = JSON.parse(await exported("JSON"));
   assert.deepEqual(
     found.map((record: { key: string }) => record.key),
-    orders((n) => n % 13 === 0),
+    orders((n) => n % 13 === 0).reverse(),
   );
-  assert.deepEqual(found.at(-1).value, { cents: 700_000, state: "REFUNDED" });
+  assert.deepEqual(found[0].value, { cents: 700_000, state: "REFUNDED" });
 });
 
 test("XLSX keeps what CSV changes, and JSON is produced again with the same bytes", async () => {

@@ -1,10 +1,10 @@
 // The dialogs that start and end rebalances, drains and maintenance.
 
 import type { ComponentChildren, VNode } from "preact";
-import { useState } from "preact/hooks";
+import { inConsoleTerms } from "../advice";
 import { type Int, request } from "../api";
 import { count, counted, size } from "../format";
-import { Action, type Values } from "./action";
+import { Action, Confirmation, type Values } from "./action";
 import { type Move, Moves } from "./moves";
 
 interface Plan {
@@ -27,7 +27,7 @@ function PlanDetails({ total, bytes, moves, stalls }: Plan): VNode {
     <>
       {stalls.map((stall) => (
         <p key={stall} class="alert">
-          {stall}
+          {inConsoleTerms(stall)}
         </p>
       ))}
       <p role="status">
@@ -53,31 +53,22 @@ interface PlannedProps extends Changes {
 
 /** Shows the plan first, and then starts the request for which it was made. */
 function Planned({ label, title, route, primary, option, changed, children }: PlannedProps): VNode {
-  const [shown, show] = useState<{ plan: Plan; isChecked: boolean }>();
-  const run = async (values: Values): Promise<unknown> => {
-    const isChecked = Boolean(values.option);
-    const body = isChecked ? option[1] : {};
-    if (shown?.isChecked === isChecked) return request("POST", route, { ...body, replicas: shown.plan.replicas });
+  const run = async (values: Values): Promise<Confirmation> => {
+    const body = values.option ? option[1] : {};
     const plan = await request<Plan>("POST", route, { ...body, dry_run: true });
     if (plan.refusal) throw new Error(plan.refusal);
-    show({ plan, isChecked });
-    return false;
+    const start = async (): Promise<string> => {
+      await request("POST", route, { ...body, replicas: plan.replicas });
+      return `Started the ${label.toLowerCase()}.`;
+    };
+    return new Confirmation({ details: <PlanDetails {...plan} />, verb: "Start", run: start });
   };
   return (
-    <Action
-      label={label}
-      title={title}
-      primary={primary}
-      verb={shown ? "Start" : "Plan"}
-      run={run}
-      done={() => changed()}
-      closed={() => show(undefined)}
-    >
+    <Action label={label} title={title} primary={primary} verb="Plan" onlyReads run={run} done={() => changed()}>
       <p>{children}</p>
       <label class="check">
-        <input type="checkbox" name="option" onChange={() => show(undefined)} /> {option[0]}
+        <input type="checkbox" name="option" /> {option[0]}
       </label>
-      {shown && <PlanDetails {...shown.plan} />}
     </Action>
   );
 }
@@ -86,12 +77,20 @@ interface EndProps extends Changes {
   label: string;
   title: string;
   route: string;
+  outcome: string;
   children: ComponentChildren;
 }
 
-function End({ label, title, route, changed, children }: EndProps): VNode {
+function End({ label, title, route, outcome, changed, children }: EndProps): VNode {
   return (
-    <Action label={label} title={title} verb="Confirm" run={() => request("DELETE", route)} done={() => changed()}>
+    <Action
+      label={label}
+      title={title}
+      verb="Confirm"
+      run={() => request("DELETE", route)}
+      outcome={outcome}
+      done={() => changed()}
+    >
       <p>{children}</p>
     </Action>
   );
@@ -100,7 +99,7 @@ function End({ label, title, route, changed, children }: EndProps): VNode {
 export function Rebalance({ isRunning, changed }: { isRunning: boolean } & Changes): VNode {
   const common = { route: "cluster/rebalance", changed };
   return isRunning ? (
-    <End label="Cancel rebalance" title="Cancel the rebalance?" {...common}>
+    <End label="Cancel rebalance" title="Cancel the rebalance?" outcome="Canceled the rebalance." {...common}>
       The running moves finish, and no others start.
     </End>
   ) : (
@@ -125,7 +124,12 @@ interface BrokerProps extends Changes {
 export function Drain({ id, isOn, changed }: BrokerProps): VNode {
   const common = { route: `brokers/${id}/drain`, changed };
   return isOn ? (
-    <End label="End drain" title={`End the drain of broker ${id}?`} {...common}>
+    <End
+      label="End drain"
+      title={`End the drain of broker ${id}?`}
+      outcome={`Ended the drain of broker ${id}.`}
+      {...common}
+    >
       The running moves finish, and the broker accepts replicas again. A rebalance gives it existing partitions.
     </End>
   ) : (
@@ -145,11 +149,23 @@ export function Maintenance({ id, isOn, changed }: BrokerProps): VNode {
   const route = `brokers/${id}/maintenance`;
   const begin = async (): Promise<void> => changed((await request<{ warnings: string[] }>("POST", route)).warnings);
   return isOn ? (
-    <End label="End maintenance" title={`End the maintenance of broker ${id}?`} route={route} changed={changed}>
+    <End
+      label="End maintenance"
+      title={`End the maintenance of broker ${id}?`}
+      outcome={`Ended the maintenance of broker ${id}.`}
+      route={route}
+      changed={changed}
+    >
       It leads its partitions again.
     </End>
   ) : (
-    <Action label="Maintenance" title={`Put broker ${id} into maintenance?`} verb="Confirm" run={begin}>
+    <Action
+      label="Maintenance"
+      title={`Put broker ${id} into maintenance?`}
+      verb="Confirm"
+      run={begin}
+      outcome={`Broker ${id} hands over its leaderships.`}
+    >
       <p>
         It hands over its leaderships and keeps its replicas, however long it is down. You can stop it once its state is
         “maintenance”.

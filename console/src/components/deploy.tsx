@@ -2,9 +2,10 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
+import { withRemedy } from "../advice";
 import { type HttpError, path } from "../api";
-import { type ChangePlan, deploy, planChange } from "../sql";
-import { Action, Field, type Values } from "./action";
+import { deploy, planChange } from "../sql";
+import { Action, Confirmation, Field, type Values } from "./action";
 
 /** The flags of `thalweg-flow deploy` that a plan may ask for. */
 const OPTIONS: Record<string, string> = {
@@ -22,47 +23,62 @@ interface Props {
 }
 
 export function Deploy({ sql, job, refused }: Props): VNode {
-  /** `choices` are the inputs of the form for which the plan was made. */
-  const [shown, show] = useState<ChangePlan & { choices: string }>();
-  const submit = async ({ name = "", replace }: Values, form: FormData): Promise<boolean> => {
+  const [replaces, setReplaces] = useState(false);
+  /** The flags that a plan has asked for. */
+  const [offered, offer] = useState<string[]>([]);
+  /** An error with a position closes the dialog, because the editor shows it. */
+  const locate = (error: HttpError): string => {
+    if (!error.position) throw new Error(withRemedy(error.message));
+    refused(error);
+    return "";
+  };
+  const submit = async ({ name = "", replace }: Values, form: FormData): Promise<unknown> => {
     const accept = form.getAll("accept").map(String);
-    const choices = JSON.stringify([name, accept]);
-    try {
-      const plan = replace && shown?.choices !== choices && (await planChange(name, sql, accept));
-      if (plan) {
-        show({ ...plan, requires: [...accept, ...plan.requires], choices });
-        return false;
-      }
+    const run = async (): Promise<string> => {
       await deploy(name, sql, Boolean(replace), accept);
       location.assign(path`#/jobs/${name}`);
-    } catch (error) {
-      if (!(error as HttpError).position) throw error;
-      refused(error as HttpError);
-    }
-    return true;
+      return `Deployed job ${name}.`;
+    };
+    if (!replace) return run();
+    const { steps, requires } = await planChange(name, sql, accept);
+    offer([...accept, ...requires]);
+    const details = (
+      <>
+        <p>This is the plan. Nothing has changed yet.</p>
+        <pre class="card padded messages" role="log">
+          {withRemedy(steps.join("\n"))}
+        </pre>
+      </>
+    );
+    return new Confirmation({ details, verb: "Deploy", run: () => run().catch(locate) });
   };
+  const restart = (): void => {
+    setReplaces(false);
+    offer([]);
+  };
+  const options = Object.entries(OPTIONS)
+    .filter(([flag]) => replaces && offered.includes(flag))
+    .map(([flag, label]) => (
+      <label key={flag} class="check">
+        <input type="checkbox" name="accept" value={flag} /> {label} (--{flag})
+      </label>
+    ));
   return (
-    <Action label="Deploy as job" title="Deploy as a job" verb="Deploy" run={submit} closed={() => show(undefined)}>
+    <Action
+      label="Deploy as job"
+      title="Deploy as a job"
+      verb={replaces ? "Plan" : "Deploy"}
+      onlyReads={replaces}
+      run={(values, form) => submit(values, form).catch(locate)}
+      opened={restart}
+      below={options}
+    >
       <p>A worker keeps the script running, with the worker's own rights.</p>
       <Field label="Job name" name="name" defaultValue={job} required />
       <label class="check">
-        <input type="checkbox" name="replace" /> Replace a job of this name, after showing the plan
+        <input type="checkbox" name="replace" onChange={(event) => setReplaces(event.currentTarget.checked)} /> Replace
+        a job of this name, after showing the plan
       </label>
-      {shown && (
-        <>
-          <p>This is the plan. Nothing changes until you choose Deploy again.</p>
-          <pre class="card padded messages" role="log">
-            {shown.steps.join("\n")}
-          </pre>
-          {Object.entries(OPTIONS)
-            .filter(([flag]) => shown.requires.includes(flag))
-            .map(([flag, label]) => (
-              <label key={flag} class="check">
-                <input type="checkbox" name="accept" value={flag} /> {label} (--{flag})
-              </label>
-            ))}
-        </>
-      )}
     </Action>
   );
 }

@@ -15,7 +15,13 @@ export function remember(sql: string): void {
 export function History({ open }: { open: (sql: string) => void }): VNode | null {
   if (history.length === 0) return null;
   return (
-    <Action label="History" title="Earlier queries" verb="Open" run={async ({ at }) => open(history[Number(at)] ?? "")}>
+    <Action
+      label="History"
+      title="Earlier queries"
+      verb="Open"
+      onlyReads
+      run={async ({ at }) => open(history[Number(at)] ?? "")}
+    >
       <div class="history">
         {history.map((sql, index) => (
           <label key={sql}>

@@ -1,7 +1,9 @@
 // The parts that pages are made of.
 
-import type { ComponentChildren, VNode } from "preact";
-import { useEffect } from "preact/hooks";
+import { type ComponentChildren, createContext, type VNode } from "preact";
+import { useContext, useEffect } from "preact/hooks";
+import { inConsoleTerms } from "../advice";
+import { clock } from "../format";
 import type { Resource } from "../resource";
 
 interface Children {
@@ -87,6 +89,14 @@ export function Badge({ tone, children }: { tone?: "good" | "warn" | "bad" } & C
   return <span class={`badge ${tone ?? ""}`}>{children}</span>;
 }
 
+/** Whether the data around a component could not be renewed. */
+export const IsOld = createContext(false);
+
+/** A badge for a state that may have changed since it was loaded. */
+export function Status({ tone, children }: { tone?: "good" | "warn" | "bad" } & Children): VNode {
+  return useContext(IsOld) ? <Badge>unknown</Badge> : <Badge tone={tone}>{children}</Badge>;
+}
+
 /** A bar for a share from 0 to 1. The children say the same as text. */
 export function Meter(props: { label: string; share: number; tone?: "warn" | "bad" } & Children): VNode {
   return (
@@ -108,12 +118,12 @@ export function Empty({ title, children }: { title: string } & Children): VNode 
 export function Alert({ error }: { error?: Error }): VNode | null {
   return error ? (
     <p class="alert" role="alert">
-      {error.message}
+      {inConsoleTerms(error.message)}
     </p>
   ) : null;
 }
 
-/** Shows the last data that was loaded, below the error if the latest request failed. */
+/** Shows the last data that was loaded. If the latest request failed, it is marked as old. */
 export function Loaded<T>({
   from,
   children,
@@ -121,10 +131,18 @@ export function Loaded<T>({
   from: Omit<Resource<T>, "reload">;
   children: (data: T) => ComponentChildren;
 }): VNode {
+  const { data, error, loadedAt } = from;
+  const isInOld = useContext(IsOld);
+  if (data === undefined) return error ? <Alert error={error} /> : <p class="muted">Loading…</p>;
   return (
-    <>
-      <Alert error={from.error} />
-      {from.data === undefined ? !from.error && <p class="muted">Loading…</p> : children(from.data)}
-    </>
+    <IsOld.Provider value={isInOld || Boolean(error)}>
+      {error && !isInOld && (
+        <p class="alert outdated" role="alert">
+          {inConsoleTerms(error.message)}
+          {loadedAt && `\nThe figures below are old: they are from ${clock(loadedAt)}.`}
+        </p>
+      )}
+      {children(data)}
+    </IsOld.Provider>
   );
 }

@@ -2,14 +2,17 @@
 
 import type { VNode } from "preact";
 import { useMemo, useState } from "preact/hooks";
+import { exportFile, type FormatName } from "../export";
 import { count, counted } from "../format";
-import { exportResult, RESULT_FORMATS, sortedRows } from "../results";
-import type { Result, Run } from "../sql";
-import { Action, Choice } from "./action";
+import { layoutOf, sortedRows } from "../results";
+import { mayHaveChanged, type Result, type Row, type Run, streamRows } from "../sql";
+import { Export, type Progress } from "./export";
 import { Badge } from "./page";
-import { type Column, Table } from "./table";
+import { type Column, type Order, Table } from "./table";
 
 const PAGE_ROWS = 50;
+/** A longer value is shown on request. */
+const CELL_CHARACTERS = 1000;
 
 /** The values of a row by the index of their column, and its `position` in the result. */
 type Shown = Record<string, string | number | null>;
@@ -27,34 +30,74 @@ export function RunState({ run }: { run: Run }): VNode {
   return (
     <span role="status">
       <Badge tone={tone}>{label}</Badge>
+      {run.state === "canceled" && run.results.length === 0 && (
+        <span class="warn"> A change may have been made all the same.</span>
+      )}
     </span>
   );
 }
 
-function Export({ result }: { result: Result }): VNode {
+interface RowsProps {
+  result: Result;
+  /** Whether the result may have rows beyond these. */
+  isPart: boolean;
+  /** A query that gives all of them, and changes nothing. */
+  whole?: string;
+  /** The order that the rows are in, if a query sorts them. */
+  order?: Order;
+  /** Whether it is still growing, and so shows its last rows until a page is chosen. */
+  showsLast?: boolean;
+}
+
+function ExportRows({ result, isPart, whole }: RowsProps): VNode {
+  const again = isPart ? whole : undefined;
+  const run = async (format: FormatName, _: unknown, signal: AbortSignal, show: (progress: Progress) => void) => {
+    const exported = await exportFile("result", format, layoutOf(result), signal, async ({ add, flush }) => {
+      const take = async (rows: Row[]): Promise<void> => {
+        for (const row of rows) add(row);
+        show({ text: `${counted(await flush(), "row")} so far` });
+      };
+      await (again ? streamRows(again, signal, take) : take(result.rows));
+    });
+    return `Exported ${counted(exported, "row")}.`;
+  };
+  const rows = counted(result.rows.length, "row");
   return (
-    <Action
-      label="Export"
-      title={`Export ${counted(result.rows.length, "row")}`}
-      verb="Download"
-      run={async ({ format }) => exportResult(result, format as keyof typeof RESULT_FORMATS)}
+    <Export
+      title={again ? "Export all rows" : isPart ? `Export only the first ${rows}` : `Export ${rows}`}
+      formats={["XLSX", "CSV", "JSON"]}
+      run={run}
     >
-      <Choice label="Format" name="format" options={Object.keys(RESULT_FORMATS)} />
-      <p class="muted">
-        XLSX keeps text as text in a spreadsheet. CSV changes values: it inserts apostrophes, also inside a value,
-        wherever a spreadsheet could run a formula or change a number. JSON has every value as it is.
-      </p>
-    </Action>
+      {isPart && !again && (
+        <p class="warn">The result may have more rows. To export all, run a query that ends, by itself.</p>
+      )}
+      <p class="muted">{again && "The query runs again, for all its rows. "}JSON has every value as it is.</p>
+    </Export>
   );
 }
 
-/** A result that is still growing shows its last rows, until a page is chosen. */
-function Rows({ result, showsLast }: { result: Result; showsLast: boolean }): VNode {
+function Cell({ text }: { text: string }): VNode {
+  const [isWhole, setWhole] = useState(false);
+  if (isWhole || text.length <= CELL_CHARACTERS) return <>{text}</>;
+  return (
+    <>
+      {text.slice(0, CELL_CHARACTERS)}…{" "}
+      <button type="button" onClick={() => setWhole(true)}>
+        Show all {count(text.length)} characters
+      </button>
+    </>
+  );
+}
+
+export function Rows({ result, isPart, whole, order, showsLast }: RowsProps): VNode {
   const [chosen, choose] = useState<number>();
-  const [sort, setSort] = useState<string | null>(null);
+  const [ownSort, setOwnSort] = useState<string | null>(null);
+  const [sort, setSort] = order ?? [ownSort, setOwnSort];
   const total = result.rows.length;
+  // The largest row of a part is not that of the result.
+  const isSortable = Boolean(order) || !isPart || Boolean(showsLast);
   // Rows are appended to the same array while they arrive.
-  const rows = useMemo(() => sortedRows(result, sort), [result, total, sort]);
+  const rows = useMemo(() => sortedRows(result, isSortable ? ownSort : null), [result, total, ownSort, isSortable]);
   const sortBy = (next: string | null): void => {
     setSort(next);
     choose(next === null ? undefined : 0);
@@ -69,9 +112,9 @@ function Rows({ result, showsLast }: { result: Result; showsLast: boolean }): VN
   const columns = result.columns.map(
     ([name, isNumber], column): Column<Shown> => [
       name,
-      (row) => row[column] ?? <span class="muted">NULL</span>,
+      (row) => (row[column] === null ? <span class="muted">NULL</span> : <Cell text={String(row[column])} />),
       isNumber ? "number" : undefined,
-      String(column),
+      isSortable ? String(column) : undefined,
     ],
   );
   return (
@@ -79,10 +122,12 @@ function Rows({ result, showsLast }: { result: Result; showsLast: boolean }): VN
       <div class="toolbar">
         <span class="muted">
           {total > PAGE_ROWS && `${count(first + 1)}–${count(first + shown.length)} of `}
-          {count(total)} {total === 1 ? "row" : "rows"}
+          {isPart && !showsLast && "the first "}
+          {counted(total, "row")}
+          {!isSortable && ". To sort all rows, add ORDER BY."}
         </span>
         <span class="end">
-          <Export result={{ ...result, rows }} />
+          <ExportRows result={{ ...result, rows }} isPart={isPart} whole={whole} />
         </span>
         {total > PAGE_ROWS && (
           <>
@@ -100,18 +145,34 @@ function Rows({ result, showsLast }: { result: Result; showsLast: boolean }): VN
   );
 }
 
+export function Messages({ run }: { run: Run }): VNode | null {
+  if (run.messages.length === 0) return null;
+  return (
+    <pre class="card padded messages" role="log">
+      {run.messages.map(({ text }) => text).join("\n")}
+    </pre>
+  );
+}
+
 export function Results({ run }: { run: Run }): VNode {
-  const showsLast = run.state === "running" || run.state === "canceled";
+  const isGrowing = run.state === "running" || run.state === "canceled";
+  const whole = run.state === "truncated" && run.results.length === 1 && !mayHaveChanged(run) ? run.sql : undefined;
+  const isLastPart = run.state !== "finished";
   return (
     <>
-      {run.messages.length > 0 && (
-        <pre class="card padded messages" role="log">
-          {run.messages.map(({ text }) => text).join("\n")}
-        </pre>
-      )}
-      {run.results.map((result, index) => (
-        <Rows key={index} result={result} showsLast={showsLast && result === run.results.at(-1)} />
-      ))}
+      <Messages run={run} />
+      {run.results.map((result, index) => {
+        const isLast = result === run.results.at(-1);
+        return (
+          <Rows
+            key={index}
+            result={result}
+            isPart={isLast && isLastPart}
+            whole={whole}
+            showsLast={isLast && isGrowing}
+          />
+        );
+      })}
     </>
   );
 }

@@ -7,6 +7,7 @@ import { count } from "../format";
 import { type Resource, useResource } from "../resource";
 import { setParameters, useRoute } from "../route";
 import { Empty, Loaded } from "./page";
+import { Hidden, type Kind, useSight } from "./sight";
 
 export const PAGE_ITEMS = 50;
 
@@ -15,6 +16,8 @@ export type Column<T> = [string, (row: T) => ComponentChildren, string?, (keyof 
 
 /** A field, with `-` before it for descending order. */
 type Sort = string | null;
+
+export type Order = [Sort, (sort: Sort) => void];
 
 /** Sorts as the broker does: unknown values come last, and equal rows keep their order. */
 export function sorted<T>(rows: T[], sort: Sort): T[] {
@@ -54,7 +57,7 @@ interface TableProps<T> {
   columns: Column<T>[];
   id: (row: T) => string | number;
   /** The order that the rows are in, and how to change it. Without this, the table sorts them. */
-  order?: [Sort, (sort: Sort) => void];
+  order?: Order;
 }
 
 export function Table<T>({ rows, columns, id, order }: TableProps<T>): VNode {
@@ -87,14 +90,19 @@ export function Table<T>({ rows, columns, id, order }: TableProps<T>): VNode {
 }
 
 export function TopicLinks({ names }: { names: string[] }): VNode {
+  const [shown, show] = useState(5);
   return (
     <span class="links">
-      {names.slice(0, 5).map((name) => (
+      {names.slice(0, shown).map((name) => (
         <a key={name} href={path`#/topics/${name}`}>
           {name}
         </a>
       ))}
-      {names.length > 5 && `and ${names.length - 5} more`}
+      {names.length > shown && (
+        <button type="button" onClick={() => show(Number.POSITIVE_INFINITY)}>
+          and {count(names.length - shown)} more
+        </button>
+      )}
     </span>
   );
 }
@@ -129,15 +137,21 @@ interface ListProps<T> {
   hint: ComponentChildren;
   /** What to say then, in place of "No … yet". */
   none?: string;
+  /** The kind of its items, if ACLs can hide some. */
+  kind?: Kind;
   /** More filters. */
   children?: ComponentChildren;
 }
 
-export function List<T>({ from, noun, columns, id, hint, none, children }: ListProps<T>): VNode {
+export function List<T>({ from, noun, columns, id, hint, none, kind, children }: ListProps<T>): VNode {
+  const sight = useSight();
+  const isWhole = !kind || sight.data?.[kind];
   const { query } = useRoute();
   const search = query.get("search") ?? "";
   const offset = Number(query.get("offset"));
   const total = from.data?.total ?? 0;
+  // What an empty list means depends on the user's rights.
+  const isPending = total === 0 && isWhole === undefined && !sight.error && !from.error;
   return (
     <>
       <div class="toolbar">
@@ -167,7 +181,7 @@ export function List<T>({ from, noun, columns, id, hint, none, children }: ListP
           </>
         )}
       </div>
-      <Loaded from={from}>
+      <Loaded from={isPending ? {} : from}>
         {({ items }) =>
           total > 0 ? (
             <div class="listed" aria-busy={from.isStale}>
@@ -179,12 +193,17 @@ export function List<T>({ from, noun, columns, id, hint, none, children }: ListP
               />
             </div>
           ) : (
-            <Empty title={search ? `No matching ${noun}` : (none ?? `No ${noun} yet`)}>
-              {search ? "Try a shorter search." : hint}
+            <Empty
+              title={
+                search ? `No matching ${noun}` : isWhole ? (none ?? `No ${noun} yet`) : `No ${noun} that you may see`
+              }
+            >
+              {search ? "Try a shorter search." : isWhole && hint}
             </Empty>
           )
         }
       </Loaded>
+      {kind && isWhole === false && <Hidden kind={kind} noun={noun} />}
     </>
   );
 }

@@ -1,13 +1,21 @@
 // The jobs that use a topic, for the dialog that deletes it.
 
 import type { VNode } from "preact";
-import { type Listing, withQuery } from "../api";
+import { useCallback } from "preact/hooks";
+import { getAll } from "../api";
 import type { Job } from "../jobs";
 import { pools } from "../pool";
-import { useOnce } from "../resource";
+import { usePolled } from "../resource";
+
+/** The dialog is rarely open for so long. */
+const REFRESH_MS = 60_000;
 
 function InPool({ topic, pool }: { topic: string; pool?: string }): VNode {
-  const jobs = useOnce<Listing<Job>>(withQuery("jobs", { pool, limit: 1000 })).data?.items ?? [];
+  const jobs =
+    usePolled(
+      useCallback((signal: AbortSignal) => getAll<Job>("jobs", { pool }, signal), [pool]),
+      REFRESH_MS,
+    ).data ?? [];
   const matches = (name: string): boolean =>
     name === topic || (name.endsWith("*") && topic.startsWith(name.slice(0, -1)));
   const users = jobs.filter((job) => job.topics?.some(matches));

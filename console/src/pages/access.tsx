@@ -3,13 +3,16 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { type HttpError, path, request, withQuery } from "../api";
-import { Action, Choice, Delete, Field, type Values } from "../components/action";
+import { Action, Choice, Confirmation, Delete, Field, type Values } from "../components/action";
 import { Badge, Empty, Header } from "../components/page";
 import { type Column, List, useListing } from "../components/table";
+import { setParameters, useRoute } from "../route";
 
 interface User {
   name: string;
   mechanisms: string[];
+  /** Whether the broker's properties have a password for it too. */
+  in_file: boolean;
 }
 
 type Acl = Record<
@@ -22,41 +25,70 @@ const OPERATIONS = "READ WRITE CREATE DELETE ALTER DESCRIBE DESCRIBE_CONFIGS ALT
   " ",
 );
 
-function setPassword({ name = "", password }: Values): Promise<void> {
-  return request("PUT", path`users/${name}`, { password });
+const STAYS_VALID =
+  "This user also has a password in the broker's properties file, which stays valid until you remove it there and restart the brokers.";
+
+async function setPassword({ name, in_file }: User, password?: string): Promise<string> {
+  await request("PUT", path`users/${name}`, { password });
+  return `Set the SCRAM password of ${name}.${in_file ? " The password in the properties file stays valid." : ""}`;
+}
+
+/** Asks first if the name is taken. */
+async function createUser({ name = "", password }: Values): Promise<unknown> {
+  const user = await request<User>("GET", path`users/${name}`);
+  const exists = user.mechanisms.length > 0;
+  if (!exists && !user.in_file) return setPassword(user, password);
+  return new Confirmation({
+    details: (
+      <p class="warn">
+        {exists && `The user ${name} exists, and this replaces its SCRAM password. `}
+        {user.in_file && STAYS_VALID}
+      </p>
+    ),
+    verb: exists ? "Replace the password" : "Add a second password",
+    run: () => setPassword(user, password),
+  });
 }
 
 export function Users(): VNode {
   const users = useListing<User>("users");
   const password = <Field label="Password" name="password" type="password" autocomplete="new-password" required />;
-  const actions = ({ name }: User): VNode => (
+  const actions = (user: User): VNode => (
     <>
       <Action
         label="Change password"
-        title={`Change the password of ${name}`}
+        title={`Change the password of ${user.name}`}
         verb="Save"
-        run={(form) => setPassword({ ...form, name })}
+        run={(form) => setPassword(user, form.password)}
       >
         {password}
+        {user.in_file && <p class="warn">{STAYS_VALID}</p>}
       </Action>
-      <Delete what={`user ${name}`} route={path`users/${name}`} done={users.reload}>
-        The user can no longer sign in. The user's ACLs stay.
+      <Delete
+        what={`${user.in_file ? "the SCRAM password of" : "user"} ${user.name}`}
+        route={path`users/${user.name}`}
+        done={users.reload}
+      >
+        {user.in_file ? STAYS_VALID : "The user can no longer sign in."} The user's ACLs stay.
       </Delete>
     </>
   );
   const columns: Column<User>[] = [
     ["User", (of) => of.name, "", "name"],
-    ["Mechanisms", (of) => of.mechanisms.join(", ")],
-    ["Access", (of) => <a href={withQuery("#/acls", { search: `User:${of.name}` })}>ACLs</a>],
+    [
+      "Mechanisms",
+      (of) => [...of.mechanisms, ...(of.in_file ? ["PLAIN, in the properties file"] : [])].join(", "),
+      "wide",
+    ],
+    ["Access", (of) => <a href={withQuery("#/acls", { principal: `User:${of.name}` })}>ACLs</a>],
     ["Actions", actions, "buttons"],
   ];
   return (
     <>
       <Header title="Users">
-        <Action label="Create user" primary title="Create a user" verb="Create" run={setPassword} done={users.reload}>
+        <Action label="Create user" primary title="Create a user" verb="Create" run={createUser} done={users.reload}>
           <Field label="Name" name="name" autocomplete="off" required />
           {password}
-          <p class="muted">If the user exists, this replaces the password.</p>
         </Action>
       </Header>
       <List
@@ -64,7 +96,7 @@ export function Users(): VNode {
         noun="users"
         columns={columns}
         id={(of) => of.name}
-        hint="Choose Create user to add SCRAM credentials."
+        hint="Choose Create user to add SCRAM credentials. Users that are only in the properties file are not listed."
       />
     </>
   );
@@ -93,10 +125,15 @@ function AclFields({ topic }: { topic?: string }): VNode {
 
 /** All ACLs below the page's header, or those that apply to a topic. */
 export function AclList({ topic }: { topic?: string }): VNode {
-  const acls = useListing<Acl>("acls", { topic });
+  const principal = useRoute().query.get("principal");
+  const acls = useListing<Acl>("acls", { topic, principal });
   const remove = (of: Acl): VNode => (
     <Delete what="this ACL" route={withQuery("acls", of)} done={acls.reload}>
-      {of.permission} {of.operation} on {of.resource_type} {of.resource_name} for {of.principal}
+      {of.permission} {of.operation} on {of.resource_type} {of.resource_name}
+      {of.pattern_type === "PREFIXED" && "…"} for {of.principal}.{" "}
+      {of.permission === "DENY"
+        ? "Without it, the principal may do what other ACLs allow."
+        : "The principal loses this right, unless another ACL gives it."}
     </Delete>
   );
   const columns: Column<Acl>[] = [
@@ -119,7 +156,15 @@ export function AclList({ topic }: { topic?: string }): VNode {
   // The broker refuses a valid request for the list in this way only if it has no authorizer.
   const isOff = status === 422;
   const creation = !isOff && (
-    <Action label="Create ACL" primary={!topic} title="Create an ACL" verb="Create" run={create} done={acls.reload}>
+    <Action
+      label="Create ACL"
+      primary={!topic}
+      title="Create an ACL"
+      verb="Create"
+      run={create}
+      outcome="Created the ACL."
+      done={acls.reload}
+    >
       <AclFields topic={topic} />
     </Action>
   );
@@ -138,10 +183,16 @@ export function AclList({ topic }: { topic?: string }): VNode {
           noun="ACLs"
           columns={columns}
           id={(of) => JSON.stringify(of)}
-          none={topic && "No ACL applies to this topic"}
+          none={topic || principal ? `No ACL applies to ${principal ?? "this topic"}` : undefined}
           hint="Choose Create ACL to give a user access to topics and groups."
         >
           {topic && creation}
+          {principal && (
+            <label>
+              <input type="checkbox" checked onChange={() => setParameters({ principal: null, offset: null })} /> Only
+              for {principal}
+            </label>
+          )}
         </List>
       )}
       {status === 403 && <p class="muted">The list needs DESCRIBE on the cluster.</p>}

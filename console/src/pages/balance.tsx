@@ -2,10 +2,11 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
+import { inConsoleTerms } from "../advice";
 import type { Int } from "../api";
 import { Drain, Maintenance, Rebalance } from "../components/balancer";
 import { copiedShare, type Move, Moves } from "../components/moves";
-import { Badge, Empty, Header, Loaded, Meter, Stats } from "../components/page";
+import { Badge, Empty, Header, Loaded, Meter, Stats, Status } from "../components/page";
 import { type Column, Table } from "../components/table";
 import { count, counted, duration, percent, size } from "../format";
 import { useResource } from "../resource";
@@ -60,7 +61,7 @@ function Brokers({ nodes, changed }: { nodes: NodeLoad[]; changed: (warnings?: s
       "State",
       (of) => (
         <span class="links">
-          <Badge tone={TONES[of.state] ?? "warn"}>{of.state}</Badge>
+          <Status tone={TONES[of.state] ?? "warn"}>{of.state}</Status>
           {hasReplicas && of.replicas === 0 && <Badge tone="warn">{of.cordoned ? "drained" : "empty"}</Badge>}
         </span>
       ),
@@ -115,7 +116,7 @@ export function BalancePage(): VNode {
           <>
             {[...warnings, ...of.stalls].map((text) => (
               <p key={text} class="alert">
-                {text}
+                {inConsoleTerms(text)}
               </p>
             ))}
             <Stats
@@ -133,6 +134,11 @@ export function BalancePage(): VNode {
               <>
                 <Progress {...of} />
                 <Moves moves={of.moves} />
+                {of.moves_left > of.moves.length && (
+                  <p class="muted">
+                    The other {counted(of.moves_left - of.moves.length, "move")} appear when their turn comes.
+                  </p>
+                )}
               </>
             ) : (
               <Empty title="Nothing is moving">Rebalance shows a plan before it changes anything.</Empty>

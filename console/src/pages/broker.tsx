@@ -1,6 +1,7 @@
 // One broker: its disks and its configuration.
 
 import type { VNode } from "preact";
+import { inConsoleTerms } from "../advice";
 import { type Int, path } from "../api";
 import { Configuration } from "../components/configs";
 import { Empty, Header, Loaded, Stats, Tabs } from "../components/page";
@@ -9,7 +10,7 @@ import { count, size } from "../format";
 import { useResource } from "../resource";
 import { useRoute } from "../route";
 import { type Balance, Fullness } from "./balance";
-import { type Cluster, Liveness } from "./cluster";
+import { type Cluster, InMaintenance, Liveness, nodesOf } from "./cluster";
 
 /** Each request for the balance has the controller survey the cluster. */
 const DISK_REFRESH_MS = 10_000;
@@ -87,15 +88,16 @@ export function BrokerPage({ name }: { name: string }): VNode {
           return (
             <>
               {problems
-                .filter((of) => of.node === broker.id)
+                .filter((of) => nodesOf(of).includes(broker.id))
                 .map((of) => (
-                  <p key={of.kind} class="alert" role="alert">
-                    {of.message}
+                  <p key={`${of.node} ${of.kind}`} class="alert" role="alert">
+                    {inConsoleTerms(of.message)}
                   </p>
                 ))}
+              {broker.in_maintenance && <InMaintenance id={broker.id} />}
               <Stats
                 values={{
-                  State: <Liveness up={broker.up} />,
+                  State: <Liveness {...broker} />,
                   Address: <span class="mono">{`${broker.host}:${broker.port}`}</span>,
                   Rack: broker.rack ?? "–",
                   Leaders: count(broker.leaders),

@@ -1,16 +1,17 @@
 // The first page: health, throughput and brokers.
 
 import type { VNode } from "preact";
-import { useMemo } from "preact/hooks";
-import { type Int, type Listing, withQuery } from "../api";
+import { useContext, useMemo } from "preact/hooks";
+import { inConsoleTerms } from "../advice";
+import { type Int, withQuery } from "../api";
 import { Chart, Sparkline } from "../components/chart";
-import { Alarm, Badge, Empty, Header, Loaded, Stats } from "../components/page";
+import { Alarm, Badge, Empty, Header, IsOld, Loaded, Stats, Status } from "../components/page";
+import { Hidden, useSight } from "../components/sight";
 import { type Column, Table, TopicLinks } from "../components/table";
+import { TroubledJobs, type Troubles, useTroubles } from "../components/troubles";
 import { count, counted } from "../format";
-import type { Job } from "../jobs";
-import { poolParameter } from "../pool";
 import { Rates } from "../rates";
-import { useIfAllowed, useResource } from "../resource";
+import { type Resource, useResource } from "../resource";
 
 const BUSIEST = 5;
 
@@ -57,14 +58,31 @@ export interface Cluster {
 }
 
 export function Liveness({ up, in_maintenance }: { up: boolean; in_maintenance?: boolean }): VNode {
-  if (up && in_maintenance) return <Badge tone="warn">Maintenance</Badge>;
-  return <Badge tone={up ? "good" : "bad"}>{up ? "Up" : "Down"}</Badge>;
+  if (in_maintenance) return <Status tone="warn">{up ? "Maintenance" : "Down for maintenance"}</Status>;
+  return <Status tone={up ? "good" : "bad"}>{up ? "Up" : "Down"}</Status>;
+}
+
+/** The nodes that a problem is about. The one that reports it is among them only if it names no other, or itself. */
+export function nodesOf({ node, message }: Problem): number[] {
+  const lists = message.match(/\bnodes? \d+((,| and|, and) (node )?\d+)*/gi) ?? [];
+  const named = lists.flatMap((list) => list.match(/\d+/g) ?? []).map(Number);
+  return named.length > 0 ? [...new Set(named)] : [node];
+}
+
+export function InMaintenance({ id }: { id: number }): VNode {
+  return (
+    <p class="alert warn">
+      Broker {id} is in maintenance, and hands over its leaderships until you end that on the{" "}
+      <a href="#/balance">Balance page</a>.
+    </p>
+  );
 }
 
 const upOf = (nodes: { up: boolean }[]): string => `${nodes.filter((node) => node.up).length} of ${nodes.length}`;
 
 function BrokersUp({ brokers }: { brokers: Broker[] }): VNode {
   const down = brokers.find((broker) => !broker.up);
+  if (useContext(IsOld)) return <span>unknown</span>;
   return (
     <Alarm tone={down && "bad"} href={`#/cluster/${down?.id}`}>
       {upOf(brokers)}
@@ -98,7 +116,7 @@ const CONTROLLER_COLUMNS: Column<Controller>[] = [
   ["Quorum", (of) => (of.voter ? "voter" : "observer")],
 ];
 
-function Throughput(): VNode {
+function Throughput({ seesAll }: { seesAll?: boolean }): VNode {
   const offsets = useResource<{ topics: Record<string, Int | null> }>("cluster/offsets");
   const topics = useMemo(() => {
     const all = Object.entries(offsets.data?.topics ?? {}).map(([name, end_offsets]) => ({ name, end_offsets }));
@@ -122,7 +140,7 @@ function Throughput(): VNode {
   ];
   if (offsets.data && topics.length === 0) {
     return (
-      <Empty title="No topics yet">
+      <Empty title={seesAll ? "No topics yet" : "No topics that you may see"}>
         <a href="#/topics">Create a topic</a>, or run <code>echo hello | thalweg produce greetings</code>.
       </Empty>
     );
@@ -143,28 +161,37 @@ function Throughput(): VNode {
   );
 }
 
-/** Shows nothing to a user who may not list jobs. */
-function FailedJobs(): VNode | null {
-  const jobs = useIfAllowed<Listing<Job>>(withQuery("jobs", { sort: "state", ...poolParameter() }));
-  const failed = jobs.data?.items.filter((job) => job.state === "failed") ?? [];
-  if (failed.length === 0) return null;
-  return (
-    <p class="alert" role="alert">
-      <a href="#/jobs">{counted(failed.length, "failed job")}</a>: {failed.map((job) => job.name).join(", ")}
-    </p>
-  );
+/** Says "Healthy" only once everything has been checked. */
+function Verdict({
+  cluster,
+  jobs,
+  seesAll,
+}: {
+  cluster: Resource<Cluster>;
+  jobs: Resource<Troubles>;
+  seesAll?: boolean;
+}): VNode | null {
+  const { data, error } = cluster;
+  if (!data) return null;
+  if (error) return <Badge tone="warn">Unknown</Badge>;
+  const worst = jobs.data?.found[0];
+  if (!data.healthy || worst?.tone === "bad") return <Badge tone="bad">Unhealthy</Badge>;
+  if (worst || jobs.error || data.brokers.some((of) => of.in_maintenance))
+    return <Badge tone="warn">Needs attention</Badge>;
+  if (!jobs.data || seesAll === undefined) return null;
+  return seesAll && !jobs.data.isDenied ? <Badge tone="good">Healthy</Badge> : <Badge>No fault that you may see</Badge>;
 }
 
 export function Overview(): VNode {
   const cluster = useResource<Cluster>("cluster");
-  const { data, error } = cluster;
+  const jobs = useTroubles();
+  const sight = useSight().data;
+  const { data } = cluster;
   return (
     <>
       <Header
         title="Cluster"
-        badge={
-          data && !error && <Badge tone={data.healthy ? "good" : "bad"}>{data.healthy ? "Healthy" : "Unhealthy"}</Badge>
-        }
+        badge={<Verdict cluster={cluster} jobs={jobs} seesAll={sight?.problems && sight.topics} />}
       >
         {data && (
           <span class="muted">
@@ -177,13 +204,25 @@ export function Overview(): VNode {
           <>
             {of.problems.map((problem) => (
               <p key={`${problem.node} ${problem.kind}`} class="alert" role="alert">
-                {problem.message}{" "}
-                {of.brokers.some((it) => it.id === problem.node) && (
-                  <a href={`#/cluster/${problem.node}`}>Broker {problem.node}</a>
-                )}
+                {inConsoleTerms(problem.message)}
+                {nodesOf(problem)
+                  .filter((node) => of.brokers.some(({ id }) => id === node))
+                  .map((node) => (
+                    <a key={node} href={`#/cluster/${node}`}>
+                      {" "}
+                      Broker {node}
+                    </a>
+                  ))}
               </p>
             ))}
-            <FailedJobs />
+            {of.brokers
+              .filter((broker) => broker.in_maintenance)
+              .map(({ id }) => (
+                <InMaintenance key={id} id={id} />
+              ))}
+            <TroubledJobs {...jobs} error={cluster.error ? undefined : jobs.error} />
+            {sight?.problems === false && <Hidden kind="problems" noun="problems of nodes" />}
+            {sight?.topics === false && <Hidden kind="topics" noun="partitions and their faults" />}
             <Stats
               values={{
                 "Brokers up": <BrokersUp brokers={of.brokers} />,
@@ -204,7 +243,7 @@ export function Overview(): VNode {
                 "Without a leader": <Affected partitions={of.leaderless_partitions} fault="leaderless" />,
               }}
             />
-            <Throughput />
+            <Throughput seesAll={sight?.topics} />
             <h2>Brokers</h2>
             <Table rows={of.brokers} columns={BROKER_COLUMNS} id={(broker) => broker.id} />
             {of.brokers.length > 1 && (

@@ -3,7 +3,7 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { type Int, path, request } from "../api";
-import { Action, Choice, Field, type Values } from "../components/action";
+import { Action, Choice, Confirmation, Field, type Values } from "../components/action";
 import { type Column, Table } from "../components/table";
 import { count, counted } from "../format";
 
@@ -31,48 +31,42 @@ const COLUMNS: Column<Cut>[] = [
 ];
 
 /** Shows the new start offsets first, and then deletes exactly up to those. */
-export function DeleteRecords({ topic, done }: { topic: string; done: (outcome: string) => void }): VNode {
+export function DeleteRecords({ topic, done }: { topic: string; done: () => void }): VNode {
   const [extent, setExtent] = useState<string>();
-  const [plan, setPlan] = useState<Cut[]>();
   const send = async (body: object): Promise<Cut[]> =>
     (await request<{ partitions: Cut[] }>("POST", path`topics/${topic}/delete-records`, body)).partitions;
-  const run = async ({ partition, time, offset }: Values): Promise<unknown> => {
-    if (plan) {
-      const offsets = Object.fromEntries(plan.map((cut) => [cut.partition, cut.start_offset]));
-      return done(`Deleted ${deletedInAll(await send({ before: { offsets } }))}.`);
-    }
+  const preview = async ({ partition, time, offset }: Values): Promise<Confirmation> => {
     const before = time ? { time: new Date(time).getTime() } : offset ? { offset: BigInt(offset) } : "latest";
-    setPlan(await send({ before, partition: partition ? Number(partition) : null, dry_run: true }));
-    return false;
-  };
-  const restart = (): void => {
-    setPlan(undefined);
-    setExtent(undefined);
+    const plan = await send({ before, partition: partition ? Number(partition) : null, dry_run: true });
+    const offsets = Object.fromEntries(plan.map((cut) => [cut.partition, cut.start_offset]));
+    return new Confirmation({
+      details: (
+        <>
+          <Table rows={plan} columns={COLUMNS} id={(of) => of.partition} />
+          <p>This cannot be undone. The counts are of offsets, so compaction and transactions leave fewer records.</p>
+        </>
+      ),
+      verb: `Delete ${deletedInAll(plan)}`,
+      danger: true,
+      run: async () => `Deleted ${deletedInAll(await send({ before: { offsets } }))}.`,
+    });
   };
   return (
     <Action
       label="Delete records"
       title={`Delete records of ${topic}`}
-      verb={plan ? `Delete ${deletedInAll(plan)}` : "Preview"}
-      danger={!!plan}
-      opened={restart}
-      run={run}
+      verb="Preview"
+      onlyReads
+      opened={() => setExtent(undefined)}
+      run={preview}
+      done={done}
     >
-      {plan ? (
-        <>
-          <Table rows={plan} columns={COLUMNS} id={(of) => of.partition} />
-          <p>This cannot be undone. The counts are of offsets, so compaction and transactions leave fewer records.</p>
-        </>
-      ) : (
-        <>
-          <div class="row">
-            <Choice label="Delete" name="extent" options={[ALL, BY_TIME, BY_OFFSET]} changed={setExtent} />
-            <Field label="Partition" name="partition" type="number" min={0} placeholder="all" />
-          </div>
-          {extent === BY_TIME && <Field label="Local time" name="time" type="datetime-local" step="any" required />}
-          {extent === BY_OFFSET && <Field label="First offset to keep" name="offset" pattern="\d+" required />}
-        </>
-      )}
+      <div class="row">
+        <Choice label="Delete" name="extent" options={[ALL, BY_TIME, BY_OFFSET]} changed={setExtent} />
+        <Field label="Partition" name="partition" type="number" min={0} placeholder="all" />
+      </div>
+      {extent === BY_TIME && <Field label="Local time" name="time" type="datetime-local" step="any" required />}
+      {extent === BY_OFFSET && <Field label="First offset to keep" name="offset" pattern="\d+" required />}
     </Action>
   );
 }

@@ -3,10 +3,10 @@
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { type Int, path, request } from "../api";
-import { Action, Choice, Delete, Field, type Values } from "../components/action";
-import { Alarm, Badge, Empty, Header, Loaded, Stats } from "../components/page";
+import { Action, Choice, Confirmation, Delete, Field, type Values } from "../components/action";
+import { Alarm, Badge, Empty, Header, Loaded, Stats, Status } from "../components/page";
 import { type Column, List, Table, TopicLinks, useListing } from "../components/table";
-import { count } from "../format";
+import { count, counted } from "../format";
 import { pools } from "../pool";
 import { useResource } from "../resource";
 import { setParameters, useRoute } from "../route";
@@ -68,7 +68,7 @@ function State({ state, owner }: Pick<Summary, "state" | "owner">): VNode {
     const badge = <Badge>Job</Badge>;
     return owner.pool === pools().current ? <a href={path`#/jobs/${owner.job}`}>{badge}</a> : badge;
   }
-  return <Badge tone={state === "Stable" ? "good" : state === "Empty" ? undefined : "warn"}>{state}</Badge>;
+  return <Status tone={state === "Stable" ? "good" : state === "Empty" ? undefined : "warn"}>{state}</Status>;
 }
 
 /** Lag that no member is working off is a warning. */
@@ -117,6 +117,7 @@ export function Consumers({ topic }: { topic: string }): VNode {
       noun="groups"
       columns={GROUP_COLUMNS.filter(([heading]) => heading !== "Topics")}
       id={(of) => of.name}
+      kind="groups"
       none="No consumers"
       hint="No group subscribes to this topic, or has committed offsets in it."
     />
@@ -134,7 +135,7 @@ export function Groups(): VNode {
   return (
     <>
       <Header title="Groups" />
-      <List from={groups} noun="groups" columns={GROUP_COLUMNS} id={(of) => of.name} hint={hint}>
+      <List from={groups} noun="groups" kind="groups" columns={GROUP_COLUMNS} id={(of) => of.name} hint={hint}>
         <label>
           <input
             type="checkbox"
@@ -151,54 +152,47 @@ export function Groups(): VNode {
 /** Shows the new offsets first, and then commits exactly those. */
 function Reset({ group, done }: { group: Group; done: () => void }): VNode {
   const [target, setTarget] = useState("earliest");
-  const [plan, setPlan] = useState<Planned[]>();
-  const run = async ({ topic, partition, time, offset }: Values): Promise<unknown> => {
-    if (plan) return request("POST", path`groups/${group.name}/offsets`, { offsets: plan });
-    const to = time ? { time: new Date(time).getTime() } : offset ? { offset: BigInt(offset) } : target;
-    const body = { to, topic: topic === ALL_TOPICS ? null : topic, dry_run: true };
-    const { offsets } = await request<{ offsets: Planned[] }>("POST", path`groups/${group.name}/reset`, body);
-    const chosen = offsets.filter((of) => !partition || of.partition === Number(partition));
-    if (partition && chosen.length === 0) throw new Error(`There is no partition ${partition}.`);
-    setPlan(chosen);
-    return false;
-  };
-  const restart = (): void => {
-    setPlan(undefined);
-    setTarget("earliest");
-  };
   const committed = new Map(group.partitions.map((of) => [partitionId(of), of.committed_offset]));
   const columns: Column<Planned>[] = [
     ...PARTITION_COLUMNS,
     ["Now", (of) => count(committed.get(partitionId(of))), "number"],
     ["New", (of) => count(of.offset), "number"],
   ];
+  const preview = async ({ topic, partition, time, offset }: Values): Promise<Confirmation> => {
+    const { offsets } = await request<{ offsets: Planned[] }>("POST", path`groups/${group.name}/reset`, {
+      to: time ? { time: new Date(time).getTime() } : offset ? { offset: BigInt(offset) } : target,
+      topic: topic === ALL_TOPICS ? null : topic,
+      partition: partition ? Number(partition) : null,
+      dry_run: true,
+    });
+    const run = async (): Promise<string> => {
+      await request("POST", path`groups/${group.name}/offsets`, { offsets });
+      return `Reset ${counted(offsets.length, "offset")} of ${group.name}.`;
+    };
+    const details = <Table rows={offsets} columns={columns} id={partitionId} />;
+    return new Confirmation({ details, verb: "Reset", danger: true, run });
+  };
   return (
     <Action
       label="Reset offsets"
       primary
       title={`Reset the offsets of ${group.name}`}
-      verb={plan ? "Reset" : "Preview"}
-      danger={!!plan}
-      opened={restart}
-      run={run}
+      verb="Preview"
+      onlyReads
+      opened={() => setTarget("earliest")}
+      run={preview}
       done={done}
     >
       {group.members.length > 0 && <p class="alert">Stop the group's consumers first.</p>}
-      {plan ? (
-        <Table rows={plan} columns={columns} id={partitionId} />
-      ) : (
-        <>
-          <Choice
-            label="Topic"
-            name="topic"
-            options={[ALL_TOPICS, ...new Set(group.partitions.map((of) => of.topic))]}
-          />
-          <Field label="Partition" name="partition" pattern="\d+" placeholder="All partitions" />
-          <Choice label="Move to" name="to" options={["earliest", "latest", "time", "offset"]} changed={setTarget} />
-          {target === "time" && <Field label="Local time" name="time" type="datetime-local" step="any" required />}
-          {target === "offset" && <Field label="New offset" name="offset" pattern="\d+" required />}
-        </>
-      )}
+      <div class="row">
+        <Choice label="Topic" name="topic" options={[ALL_TOPICS, ...new Set(group.partitions.map((of) => of.topic))]} />
+        <Field label="Partition" name="partition" pattern="\d+" placeholder="All partitions" />
+      </div>
+      <div class="row">
+        <Choice label="Move to" name="to" options={["earliest", "latest", "time", "offset"]} changed={setTarget} />
+        {target === "time" && <Field label="Local time" name="time" type="datetime-local" step="any" required />}
+        {target === "offset" && <Field label="New offset" name="offset" pattern="\d+" required />}
+      </div>
     </Action>
   );
 }

@@ -1,16 +1,17 @@
 // The jobs and connectors that thalweg-flow runs.
 
 import type { ComponentChildren, VNode } from "preact";
+import { withRemedy } from "../advice";
 import { type HttpError, path, request } from "../api";
 import { Action } from "../components/action";
 import { Graph } from "../components/graph";
-import { Alarm, Badge, Empty, Header, Loaded, Stats, Tabs } from "../components/page";
+import { Alarm, Badge, Empty, Header, IsOld, Loaded, Stats, Status, Tabs } from "../components/page";
 import { FlowCommand, PoolChoice } from "../components/pool";
 import { lagOf, Sources } from "../components/sources";
 import { type Column, List, Table, useListing } from "../components/table";
 import { Trends, useSamples } from "../components/trends";
-import { count, percent, rate, size, time } from "../format";
-import { dropped, isBehind, isBlocked, type Job, type JobEvent, type LakeTable, type Upgrade } from "../jobs";
+import { count, counted, percent, rate, size, time } from "../format";
+import { dropped, isBehind, isBlocked, type Job, type JobEvent, type LakeTable, stateOf, type Upgrade } from "../jobs";
 import { inPool, poolParameter } from "../pool";
 import { useOnce, useResource } from "../resource";
 import { useRoute } from "../route";
@@ -22,15 +23,15 @@ import "./jobs.css";
 const TONES: Record<string, "good" | "warn" | "bad"> = {
   running: "good",
   pending: "warn",
-  retrying: "warn",
+  retrying: "bad",
+  stalled: "warn",
   interrupted: "warn",
   failed: "bad",
 };
 
-function State({ name, state, report }: Job): VNode {
-  const isRetrying = report?.error && !["failed", "paused"].includes(state);
-  const shown = isRetrying ? "retrying" : state;
-  const badge = <Badge tone={TONES[shown]}>{shown}</Badge>;
+function State(job: Job): VNode {
+  const { name, state, report } = job;
+  const badge = <Status tone={TONES[stateOf(job)]}>{stateOf(job)}</Status>;
   if (state === "pending") return <a href={path`#/jobs/${name}/graph`}>{badge}</a>;
   return report?.error ? <a href={path`#/jobs/${name}/history`}>{badge}</a> : badge;
 }
@@ -61,7 +62,7 @@ function Worker({ report, is_foreground }: Job): VNode {
 }
 
 function Replay({ job, replayed, remaining, error }: Upgrade & { job: string }): VNode {
-  if (error) return <p class="alert">The change has failed, and the previous version goes on: {error}</p>;
+  if (error) return <p class="alert">The change has failed, and the previous version goes on: {withRemedy(error)}</p>;
   const total = Number(replayed) + Number(remaining);
   return (
     <p class="muted">
@@ -78,7 +79,7 @@ const JOB_COLUMNS: Column<Job>[] = [
     (of) => (
       <>
         <a href={path`#/jobs/${of.name}`}>{of.name}</a>
-        {of.report?.error && <p class="job-error">{of.report.error}</p>}
+        {of.report?.error && <p class="job-error">{withRemedy(of.report.error)}</p>}
         {of.report?.warnings && <p class="job-error">{of.report.warnings[0]}</p>}
         {of.report?.upgrade && <Replay job={of.name} {...of.report.upgrade} />}
       </>
@@ -169,6 +170,11 @@ function Progress({ job }: { job: Job }): VNode {
     <>
       {report.operators?.[0] && <Graph operators={report.operators} />}
       {report.sources.length > 0 && <Sources report={report} />}
+      {Boolean(report.dropped_before) && (
+        <p class="muted">
+          These counts are since the last start. Earlier runs have dropped {counted(report.dropped_before ?? 0, "row")}.
+        </p>
+      )}
       {report.tables && <Table rows={report.tables} columns={LAKE_COLUMNS} id={(of) => of.name} />}
       {report.log && (
         <>
@@ -226,13 +232,21 @@ function Controls({ job, changed }: { job: Job; changed: () => void }): VNode {
           verb={again}
           primary={job.state === "paused" || job.state === "failed"}
           run={post("resume")}
+          outcome={`Job ${job.name} starts again.`}
           done={changed}
         >
           <p>It continues from its last commit.</p>
         </Action>
       )}
       {canSteer && job.state !== "paused" && (
-        <Action label="Pause" title={`Pause job ${job.name}?`} verb="Pause" run={post("pause")} done={changed}>
+        <Action
+          label="Pause"
+          title={`Pause job ${job.name}?`}
+          verb="Pause"
+          run={post("pause")}
+          outcome={`Paused job ${job.name}.`}
+          done={changed}
+        >
           <p>It stops after a last commit, and keeps its state.</p>
         </Action>
       )}
@@ -243,6 +257,7 @@ function Controls({ job, changed }: { job: Job; changed: () => void }): VNode {
           verb="Delete"
           danger
           run={({ keep }) => request("DELETE", inPool(route, { keep_state: Boolean(keep) }))}
+          outcome={`Deleted job ${job.name}.`}
           done={() => location.assign("#/jobs")}
         >
           <p>The job stops, and its state and offsets are deleted. Its output stays.</p>
@@ -260,19 +275,20 @@ function Details({ job }: { job: Job }): VNode {
   const { report } = job;
   const tab = useRoute().segments[2] ?? "graph";
   const samples = useSamples(job);
-  const missing = report ? dropped(report) : undefined;
+  // A job that is starting has not read its count yet.
+  const missing = report?.sources[0] ? dropped(report) : undefined;
   const tabs: Record<string, VNode> = {
-    tables: <Tables job={job.name} />,
+    tables: <Tables job={job.name} isUpdating={["running", "finished"].includes(stateOf(job))} />,
     script: job.is_deployed ? <Script job={job.name} /> : NOT_DEPLOYED,
     plan: job.is_deployed ? <Plan key={job.history?.[0]?.at_ms} job={job.name} /> : NOT_DEPLOYED,
     history: <History events={job.history} />,
   };
   return (
     <>
-      {report?.error && <p class="alert">{report.error}</p>}
+      {report?.error && <p class="alert">{withRemedy(report.error)}</p>}
       {report?.warnings?.map((warning) => (
         <p key={warning} class="alert">
-          {warning}
+          {withRemedy(warning)}
         </p>
       ))}
       {report?.upgrade && <Replay job={job.name} {...report.upgrade} />}
@@ -330,7 +346,18 @@ export function JobPage({ name }: { name: string }): VNode {
   const isGone = (job.error as HttpError | undefined)?.status === 404;
   return (
     <>
-      <Header title={name} section="Jobs" badge={job.data && !isGone && <State {...job.data} />}>
+      <Header
+        title={name}
+        section="Jobs"
+        badge={
+          job.data &&
+          !isGone && (
+            <IsOld.Provider value={Boolean(job.error)}>
+              <State {...job.data} />
+            </IsOld.Provider>
+          )
+        }
+      >
         <PoolChoice />
         {job.data && !isGone && <Controls job={job.data} changed={job.reload} />}
       </Header>

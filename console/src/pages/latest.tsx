@@ -2,16 +2,18 @@
 
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { parseExact, path, withQuery } from "../api";
+import { type Parameters, parseExact, path, withQuery } from "../api";
 import { Alert, Empty } from "../components/page";
 import { type Column, Table } from "../components/table";
-import { Decoding } from "../decoding/record";
+import { Decoding } from "../decoding";
+import { count } from "../format";
 import type { Page } from "../reader";
 import { setParameters, useRoute } from "../route";
 
 /** Offsets of each partition that are read first, and keys that are kept. */
 const RECENT = 1000;
 const BARS = 20;
+const RECONNECT_MS = 5000;
 
 type Numbers = Record<string, number>;
 
@@ -46,34 +48,43 @@ function useLatest(topic: string): { rows: Entry[]; error?: Error } {
   useEffect(() => {
     const latest = new Map<string, Entry>();
     const decoding = new Decoding({ key: null, value: null });
-    const url = new URL(
-      withQuery(path`../api/v1/topics/${topic}/stream`, { offset: -RECENT, limit: RECENT }),
-      location.href,
-    );
-    const socket = new WebSocket(url.href.replace(/^http/, "ws"));
-    let isWanted = true;
-    const apply = async (page: Partial<Page> & { message?: string }): Promise<void> => {
-      if (page.message) throw new Error(page.message);
+    let socket: WebSocket;
+    let timer: number | undefined;
+    let position: Parameters = { offset: -RECENT };
+    const apply = (page: Partial<Page> & { message?: string; error_code?: number }): void => {
+      // The records at the cursor have been deleted.
+      if (page.error_code === 410) position = { offset: -RECENT };
+      setError(page.message ? new Error(page.message) : undefined);
+      if (page.cursor) position = { cursor: page.cursor };
       for (const stored of page.records ?? []) {
-        const { key, value } = await decoding.record(stored);
-        const id = JSON.stringify([stored.key, stored.key_base64]);
+        const { key, value } = decoding.record(stored);
+        const id = JSON.stringify([stored.key, stored.key_base64, stored.key_json]);
         latest.delete(id);
         if (value.text !== null)
           latest.set(id, { id, label: labelOf(String(key.text)), numbers: numbersOf(value.text) });
       }
       for (const id of [...latest.keys()].slice(0, -RECENT)) latest.delete(id);
-      if (isWanted) setRows([...latest.values()]);
+      setRows([...latest.values()]);
     };
-    // Decoding can wait for a schema, and later records must not overtake it.
-    let applied = Promise.resolve();
-    socket.onmessage = ({ data }) => {
-      applied = applied.then(() => apply(JSON.parse(data))).catch(setError);
+    const connect = (): void => {
+      const route = withQuery(path`../api/v1/topics/${topic}/stream`, { ...position, limit: RECENT, decode: "both" });
+      socket = new WebSocket(new URL(route, location.href).href.replace(/^http/, "ws"));
+      socket.onmessage = ({ data }) => apply(JSON.parse(data));
+      socket.onclose = () => {
+        setError(
+          (last) =>
+            last ??
+            new Error(
+              "The connection was refused or has ended, so the chart is not current. It needs READ on the topic.",
+            ),
+        );
+        timer = setTimeout(connect, RECONNECT_MS);
+      };
     };
-    socket.onclose = () => {
-      if (isWanted) setError((last) => last ?? new Error("The connection was refused or has ended."));
-    };
+    connect();
     return () => {
-      isWanted = false;
+      clearTimeout(timer);
+      socket.onclose = null;
       socket.close();
     };
   }, [topic]);
@@ -112,7 +123,10 @@ export function Latest({ topic }: { topic: string }): VNode {
                 <option key={name}>{name}</option>
               ))}
             </select>
-            <span class="muted">The latest value of the top {BARS} recently updated keys</span>
+            <span class="muted">
+              The latest value of the top {BARS} keys, among the last {count(RECENT)} offsets of each partition and
+              those since
+            </span>
           </div>
           <Table rows={bars} columns={columns} id={(of) => of.id} />
         </>

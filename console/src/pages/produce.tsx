@@ -4,7 +4,7 @@ import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { type Int, path, request, withQuery } from "../api";
 import { Action, Field, pairs, type Values } from "../components/action";
-import type { Schema } from "../decoding/schema";
+import type { Schema } from "./schemas";
 
 const FORMATS: Record<string, string> = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
 
@@ -13,9 +13,9 @@ async function produce(
   { key, value, headers, partition, tombstone, ...encoding }: Values,
 ): Promise<string> {
   if (tombstone && value) throw new Error("A tombstone has no value. Clear the value, or do not send a tombstone.");
-  const { offsets } = await request<{ offsets: { partition: number; offset: Int }[] }>(
+  const { offsets } = await request<{ offsets: { partition: number; offset: Int | null }[] }>(
     "POST",
-    withQuery(path`topics/${topic}/records`, { key_schema: "none", value_schema: "none", ...encoding }),
+    withQuery(path`topics/${topic}/records`, { create: false, key_schema: "none", value_schema: "none", ...encoding }),
     {
       key: key || null,
       value: tombstone ? null : value,
@@ -23,7 +23,10 @@ async function produce(
       partition: partition ? Number(partition) : null,
     },
   );
-  return offsets.map((of) => `Produced to partition ${of.partition} at offset ${of.offset}.`).join();
+  const [written] = offsets;
+  return written?.offset === null
+    ? "The record was not stored as it is: a transform of the topic has filtered it out, or turned it into several."
+    : `Produced to partition ${written?.partition} at offset ${written?.offset}.`;
 }
 
 /** Offers the latest schema of the topic's subject, if there is one. */
@@ -60,14 +63,15 @@ function Encoding({ topic, part }: { topic: string; part: "key" | "value" }): VN
   );
 }
 
-export function Produce({ topic, done }: { topic: string; done: (outcome: string) => void }): VNode {
+export function Produce({ topic, done }: { topic: string; done: () => void }): VNode {
   return (
     <Action
       label="Produce"
       primary
       title={`Produce to ${topic}`}
       verb="Produce"
-      run={(form) => produce(topic, form).then(done)}
+      run={(form) => produce(topic, form)}
+      done={done}
     >
       <div class="row">
         <Field label="Key" name="key" placeholder="none" />

@@ -1,39 +1,39 @@
 // The record browser.
 
 import { Fragment, type VNode } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Parameters, path, withQuery } from "../api";
-import { Action, Choice, Field, type Values } from "../components/action";
+import { Field, ONCE, type Values } from "../components/action";
+import { Export, type Progress } from "../components/export";
 import { Code } from "../components/json";
 import { Alert, Badge, Empty } from "../components/page";
-import { type Content, DECODER_NAMES, Decoding, type ShownRecord } from "../decoding/record";
-import { Export, FORMATS } from "../export";
-import { Filter } from "../filter";
+import { type Content, DECODER_NAMES, type ShownRecord } from "../decoding";
+import { exportFile, type FormatName, RECORD_LAYOUT } from "../export";
+import type { Filter } from "../filter";
 import { count, counted, inputTime, size, time } from "../format";
-import { fetchPage, Reader, type Selection, SHOWN } from "../reader";
+import { type Direction, Merge } from "../merge";
+import { isNewestFirst, pageBeyond, pageOf, selectionOf, startOf } from "../paging";
+import { beyond, Reader, type Selection, SHOWN, type Tail } from "../reader";
 import { setParameters, useRoute } from "../route";
 
 const PREVIEW_CHARACTERS = 300;
-const EXPORTED_MAX = 100_000;
 
-function Shown({ content: { text, label }, whole }: { content: Content; whole?: boolean }): VNode {
+function Shown({ content: { text, label, error }, whole }: { content: Content; whole?: boolean }): VNode {
   if (text === null) return <i class="muted">null</i>;
   return (
     <span>
       {label && <Badge>{label}</Badge>} {whole ? <Code text={text} /> : text.slice(0, PREVIEW_CHARACTERS)}
+      {whole && error && <span class="muted">It is not decoded: {error}</span>}
     </span>
   );
 }
 
-function Details({ selection: { topic, decoding }, listed }: { selection: Selection; listed: ShownRecord }): VNode {
+function Details({ selection, listed }: { selection: Selection; listed: ShownRecord }): VNode {
   const [record, setRecord] = useState(listed);
   const [error, setError] = useState<Error>();
   const { partition, offset, value_bytes } = record.stored;
-  const loadAll = async (): Promise<void> => {
-    const [whole] = (await fetchPage(topic, { partition, offset, limit: 1 })).records;
-    if (whole?.offset !== offset) throw new Error("The record has been deleted.");
-    setRecord(await decoding.record(whole));
-  };
+  const loadAll = (): Promise<void> =>
+    new Reader(selection, new AbortController().signal).whole(record.stored).then(setRecord, setError);
   const fields = [
     { name: "Key", ...record.key },
     { name: "Value", ...record.value },
@@ -54,11 +54,13 @@ function Details({ selection: { topic, decoding }, listed }: { selection: Select
       <Alert error={error} />
       <div class="actions">
         {value_bytes && (
-          <button type="button" onClick={() => loadAll().catch(setError)}>
+          <button type="button" onClick={loadAll}>
             Show all {size(value_bytes)}
           </button>
         )}
-        <a href={withQuery(path`#/topics/${topic}`, { from: "offset", at: offset, partition })}>Link to this record</a>
+        <a href={withQuery(path`#/topics/${selection.topic}`, { from: "offset", at: offset, partition })}>
+          Link to this record
+        </a>
       </div>
     </div>
   );
@@ -94,11 +96,18 @@ function DecoderChoice({ part, query }: { part: "Key" | "Value"; query: URLSearc
   );
 }
 
-function Filters({ query, submitted }: { query: URLSearchParams; submitted: () => void }): VNode {
+function Filters({
+  query,
+  isLive,
+  submitted,
+}: {
+  query: URLSearchParams;
+  isLive: boolean;
+  submitted: () => void;
+}): VNode {
   const [from, setFrom] = useState(query.get("from") ?? "newest");
   const [hasOptions, setOptions] = useState(["filter", "partition", "key", "value"].some((name) => query.has(name)));
   const at = from === query.get("from") ? query.get("at") : null;
-  const isLive = query.has("live");
   const apply = (form: HTMLFormElement | null, live: true | null): void => {
     if (!form?.reportValidity()) return;
     const { offset, time, ...options } = Object.fromEntries(new FormData(form)) as Values;
@@ -107,8 +116,10 @@ function Filters({ query, submitted }: { query: URLSearchParams; submitted: () =
       live,
       from: live || from === "newest" ? null : from,
       at: live ? null : time ? new Date(time).getTime() : offset,
-      cursor: null,
+      older: null,
+      newer: null,
     });
+    submitted();
   };
   return (
     <form
@@ -116,7 +127,6 @@ function Filters({ query, submitted }: { query: URLSearchParams; submitted: () =
       onSubmit={(event) => {
         event.preventDefault();
         apply(event.currentTarget, isLive && from === "newest" ? true : null);
-        submitted();
       }}
     >
       <input
@@ -183,157 +193,188 @@ function Filters({ query, submitted }: { query: URLSearchParams; submitted: () =
   );
 }
 
-/** Where reading forward starts; nothing for the newest records. */
-function startOf(query: URLSearchParams): Parameters | undefined {
-  const from = query.get("from");
-  if (query.has("cursor")) return { cursor: query.get("cursor") };
-  if (from === "time" || from === "offset") return { [from]: query.get("at") };
-  return from === "oldest" ? { offset: "earliest" } : undefined;
-}
-
-/** Throws if the filter is invalid. */
-function selectionOf(topic: string, query: URLSearchParams): Selection {
-  return {
-    topic,
-    partition: query.get("partition"),
-    decoding: new Decoding({ key: query.get("key"), value: query.get("value") }),
-    filter: new Filter(query.get("search"), query.get("filter")),
-  };
-}
-
-interface View {
+interface View extends Partial<Tail> {
   records: ShownRecord[];
   selection?: Selection;
   error?: Error;
   /** What is being done; nothing once reading has ended. */
   activity?: string;
-  hasSkipped?: boolean;
-  /** Where reading forward continues. */
-  cursor?: string;
-  /** Continues a search towards the start. */
-  older?: () => void;
+  /** What the list lacks, although the user would expect it. */
+  gaps?: string[];
+  /** The parameters of the neighbouring pages. */
+  pages?: Partial<Record<Direction, Parameters>>;
 }
 
-/** Reads what the query selects. `show` gets each change, also after `older` is called. */
-async function read(
-  reader: Reader,
-  query: URLSearchParams,
-  partitions: number,
-  show: (change: Partial<View>) => void,
-): Promise<void> {
-  if (query.has("live")) {
-    return reader.tail(partitions, (records, hasSkipped) => show({ records, hasSkipped, activity: undefined }));
-  }
-  const records: ShownRecord[] = [];
-  const take = (record: ShownRecord): number => records.push(record);
-  const start = startOf(query);
-  if (start) {
-    const { end, cursor } = await reader.forward(start, SHOWN, take, () => show({ records }));
-    return show({ records, cursor: end ? undefined : cursor, activity: undefined });
-  }
-  if (!reader.selection.filter.isActive) {
-    return show({ records: (await reader.newest(partitions)).records, activity: undefined });
-  }
-  const search = await reader.backward();
-  const progress = (): void => {
-    const activity = `Searched ${count(search.total - search.left)} of ${count(search.total)} offsets…`;
-    show({ records, activity, older: undefined });
+const lacking = (leaderless: number[]): string[] =>
+  leaderless.length > 0
+    ? [`These partitions have no leader, so their records are missing: ${leaderless.join(", ")}.`]
+    : [];
+
+/** Reads what the query selects. `show` gets each change, and what it has got at any time is a page without gaps. */
+async function read(reader: Reader, query: URLSearchParams, show: (change: Partial<View>) => void): Promise<void> {
+  const { extent, start } = await startOf(reader, query);
+  const { ranges, leaderless } = extent;
+  const gaps = lacking(leaderless);
+  show({ gaps });
+  if (query.has("live")) return reader.tail(extent, (tail) => show({ ...tail, activity: undefined }));
+
+  const { origin, direction } = pageOf(query, start);
+  const merge = new Merge(reader, beyond(ranges, origin, direction), direction, SHOWN);
+  const found: ShownRecord[] = [];
+  const showFound = (activity?: string): void => {
+    const [low, high] = direction === "older" ? [merge.place, origin] : [origin, merge.place];
+    show({
+      records: isNewestFirst(query) === (direction === "older") ? [...found] : found.toReversed(),
+      pages: { older: pageBeyond(ranges, low, "older"), newer: pageBeyond(ranges, high, "newer") },
+      activity,
+    });
   };
-  const next = async (): Promise<void> => {
-    await search.next(SHOWN, take, progress);
-    const older = (): Promise<void> => next().catch((error: Error) => show({ error, activity: undefined }));
-    show({ records, activity: undefined, older: search.isAtStart ? undefined : older });
-  };
-  return next();
+  const progress = (): void =>
+    showFound(`Searched ${count(merge.total - merge.left)} of ${count(merge.total)} offsets…`);
+  await merge.next(SHOWN, (record) => found.push(record), progress);
+
+  const { partition, filter } = reader.selection;
+  const isLink = origin === start && query.get("from") === "offset" && partition && !filter.isActive && ranges[0];
+  if (isLink && String(found[0]?.stored.offset) !== String(start.get(Number(partition)))) {
+    const causes = "It has been deleted or left out, or has not been written yet.";
+    show({ gaps: [`Partition ${partition} has no record at offset ${query.get("at")}. ${causes}`] });
+  }
+  showFound();
 }
 
-/** Reads the records again, because those on the page may be cut. */
+/** Reads the records again, because those on the page are a part, and may be cut. */
 function ExportRecords({ topic, query }: { topic: string; query: URLSearchParams }): VNode {
-  const controller = useRef(new AbortController());
-  const cancel = (): void => {
-    controller.current.abort();
-    controller.current = new AbortController();
+  const run = async (
+    format: FormatName,
+    { limit }: Values,
+    signal: AbortSignal,
+    show: (progress: Progress) => void,
+  ) => {
+    const wanted = limit ? Number(limit) : Number.POSITIVE_INFINITY;
+    const reader = new Reader(selectionOf(topic, query), signal, true);
+    const { extent, start } = await startOf(reader, query);
+    if (extent.leaderless.length > 0) {
+      throw new Error(`${lacking(extent.leaderless)} Start their brokers, or choose another partition under Options.`);
+    }
+    let ranges = isNewestFirst(query) ? extent.ranges : beyond(extent.ranges, start, "newer");
+    if (isNewestFirst(query) && limit) {
+      const newest = new Merge(reader, ranges, "older", wanted);
+      await newest.next(wanted, () => {});
+      ranges = beyond(ranges, newest.place, "newer");
+    }
+    const merge = new Merge(reader, ranges, "newer", wanted);
+    const exported = await exportFile(topic, format, RECORD_LAYOUT, signal, ({ add, flush }) =>
+      merge.next(wanted, add, async () => {
+        const share = 1 - Number(merge.left) / Number(merge.total);
+        show({ text: `${counted(await flush(), "record")} so far`, share });
+      }),
+    );
+    return [`Exported ${counted(exported, "record")}.`, ...omissions(reader.selection.filter)].join(" ");
   };
-  useEffect(() => cancel, []);
-  const run = async ({ format = "", limit }: Values): Promise<void> => {
-    const wanted = Number(limit);
-    if (wanted > EXPORTED_MAX) throw new Error(`A file has at most ${count(EXPORTED_MAX)} records.`);
-    const file = new Export(FORMATS[format as keyof typeof FORMATS]);
-    const reader = new Reader(selectionOf(topic, query), controller.current.signal, true);
-    const start = startOf(query);
-    if (start) await reader.forward(start, wanted, (record) => file.add(record));
-    else await (await reader.backward()).next(wanted, (record) => file.add(record));
-    file.download(`${topic}.${format.toLowerCase()}`);
-  };
+  const at = query.get("at");
+  const scope = { time: ` from ${time(Number(at))} on`, offset: ` from offset ${at} on` }[query.get("from") ?? ""];
   return (
-    <Action label="Export" title={`Export records of ${topic}`} verb="Download" run={run} closed={cancel}>
-      <div class="row">
-        <Choice label="Format" name="format" options={Object.keys(FORMATS)} />
-        <Field label="Most records" name="limit" type="number" min={1} defaultValue="1000" required />
-      </div>
-      <p class="muted">The start, search, filter and decoders of the page apply. Values are not cut.</p>
+    <Export title={`Export records of ${topic}`} formats={["JSON", "XLSX", "CSV"]} run={run}>
+      <Field
+        label={isNewestFirst(query) ? "Only the newest" : "Only the first"}
+        name="limit"
+        type="number"
+        min={1}
+        placeholder="all"
+      />
       <p class="muted">
-        XLSX keeps text as text in a spreadsheet. CSV changes values: it inserts apostrophes, also inside a value,
-        wherever a spreadsheet could run a formula or change a number. JSON can be produced again.
+        The file has the records of all pages{scope}, oldest first and with whole values. The search, the filter and the
+        decoders apply. JSON can be produced again, with the same values.
       </p>
-    </Action>
+    </Export>
   );
 }
 
 /** Says which records a search may have missed. */
-function Omissions({ filter: { hasUndecoded, failure } }: { filter: Filter }): VNode {
-  return (
-    <>
-      {failure && <p class="warn">The filter failed for some records, which are left out: {failure}</p>}
-      {hasUndecoded && (
-        <p class="warn">Some records start with a schema id but could not be decoded, so they may be left out.</p>
-      )}
-    </>
-  );
+function omissions({ hasUndecoded, failure }: Filter): string[] {
+  const undecoded = "Some records start with a schema id but could not be decoded, so they may be left out.";
+  return [
+    ...(failure ? [`The filter failed for some records, which are left out: ${failure}`] : []),
+    ...(hasUndecoded ? [undecoded] : []),
+  ];
 }
 
-export function Records({ topic, partitions }: { topic: string; partitions: number }): VNode {
+function Pages({ topic, query, pages }: { topic: string; query: URLSearchParams } & Pick<View, "pages">): VNode {
+  const button = (direction: Direction, label: string): VNode | undefined => {
+    const target = withQuery(path`#/topics/${topic}`, { ...Object.fromEntries(query), ...pages?.[direction] });
+    return (
+      pages?.[direction] && (
+        <button key={direction} type="button" onClick={() => location.assign(target)} {...ONCE}>
+          {label}
+        </button>
+      )
+    );
+  };
+  const buttons = [button("older", "Older records"), button("newer", "Newer records")];
+  return <div class="actions">{isNewestFirst(query) ? buttons.reverse() : buttons}</div>;
+}
+
+export function Records({ topic }: { topic: string }): VNode {
   const { query } = useRoute();
   const parameters = query.toString();
   const [round, setRound] = useState(0);
   const [view, setView] = useState<View>({ records: [], activity: "Reading…" });
-  const stop = useRef<() => void>(undefined);
-  useEffect(() => {
+  const stop = useRef<(error: Error) => void>(undefined);
+  useLayoutEffect(() => {
     const controller = new AbortController();
     const show = (change: Partial<View>): void => {
       if (!controller.signal.aborted) setView((last) => ({ ...last, ...change }));
     };
-    stop.current = () => {
-      show({ activity: undefined, error: new Error("The search was stopped before its end.") });
+    const end = (error: Error): void => {
+      show({ error, activity: undefined, interruption: undefined });
       controller.abort();
     };
+    stop.current = end;
     const start = async (): Promise<void> => {
       const wanted = new URLSearchParams(parameters);
       const selection = selectionOf(topic, wanted);
       show({ selection });
-      await read(new Reader(selection, controller.signal), wanted, partitions, show);
+      await read(new Reader(selection, controller.signal), wanted, show);
     };
     setView({ records: [], activity: "Reading…" });
-    start().catch((error: Error) => show({ error, activity: undefined }));
+    start().catch(end);
     return () => controller.abort();
-  }, [topic, partitions, parameters, round]);
-  const { records, selection, error, activity, cursor, older } = view;
+  }, [topic, parameters, round]);
+  const { records, selection, error, activity, pages, gaps = [], interruption } = view;
   const isFiltered = selection?.filter.isActive;
+  const isPart = Boolean(pages?.older || pages?.newer);
+  const extent = isPart ? " on this page" : query.has("live") ? ", the newest" : "";
+  const warnings = [
+    ...gaps,
+    ...(selection ? omissions(selection.filter) : []),
+    ...(view.hasSkipped ? ["Records have arrived faster than they can be shown, so some were left out."] : []),
+    ...(interruption ? [`The live tail is interrupted, and goes on when it can: ${interruption.message}`] : []),
+  ];
   return (
     <>
-      <Filters key={parameters} query={query} submitted={() => setRound(round + 1)} />
+      <Filters
+        key={parameters}
+        query={query}
+        isLive={query.has("live") && !error}
+        submitted={() => setRound(round + 1)}
+      />
       <Alert error={error} />
-      {view.hasSkipped && <p class="muted">Records arrive faster than they can be shown, so some are left out.</p>}
-      {selection && <Omissions filter={selection.filter} />}
-      {(activity || records.length > 0) && (
+      {warnings.map((text) => (
+        <p key={text} class="warn">
+          {text}
+        </p>
+      ))}
+      {(activity || records.length > 0 || isPart) && (
         <div class="toolbar outcome">
-          <span class="muted">{activity ?? counted(records.length, isFiltered ? "matching record" : "record")}</span>
-          {activity && isFiltered && (
-            <button type="button" onClick={() => stop.current?.()}>
+          <span class="muted">
+            {activity ?? counted(records.length, isFiltered ? "matching record" : "record") + extent}
+          </span>
+          {activity && (
+            <button type="button" onClick={() => stop.current?.(new Error("The search was stopped before its end."))}>
               Stop
             </button>
           )}
-          {records.length > 0 && <ExportRecords topic={topic} query={query} />}
+          {(records.length > 0 || isPart) && <ExportRecords key="export" topic={topic} query={query} />}
         </div>
       )}
       {selection && records.length > 0 && (
@@ -350,21 +391,16 @@ export function Records({ topic, partitions }: { topic: string; partitions: numb
           ))}
         </div>
       )}
-      {records.length === 0 && !activity && !error && (
-        <Empty title={query.has("live") ? "Waiting for records" : "No records"}>
-          {isFiltered || startOf(query) ? "Change the search, the filter or the start." : "Choose Produce to send one."}
+      {records.length === 0 && !activity && !error && gaps.length === 0 && (
+        <Empty
+          title={query.has("live") ? "Waiting for records" : isPart ? "No records in this direction" : "No records"}
+        >
+          {isFiltered || isPart
+            ? "Change the search, the filter or the start."
+            : "Records appear here once they are committed."}
         </Empty>
       )}
-      {cursor && (
-        <a href={withQuery(path`#/topics/${topic}`, { ...Object.fromEntries(query), cursor })}>Next records</a>
-      )}
-      {older && (
-        <div class="actions">
-          <button type="button" onClick={older}>
-            Older records
-          </button>
-        </div>
-      )}
+      {!activity && <Pages topic={topic} query={query} pages={pages} />}
     </>
   );
 }

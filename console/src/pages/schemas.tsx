@@ -8,7 +8,6 @@ import { Diff } from "../components/diff";
 import { Code, indented } from "../components/json";
 import { Badge, Header, Loaded, Stats } from "../components/page";
 import { type Column, List, PAGE_ITEMS, sorted } from "../components/table";
-import type { Schema } from "../decoding/schema";
 import { type Resource, useResource } from "../resource";
 import { setParameters, useRoute } from "../route";
 
@@ -17,6 +16,13 @@ const FORMATS = ["AVRO", "PROTOBUF", "JSON"];
 
 /** The list holds the text of each latest schema, and each row asks for its compatibility, so they are loaded less often. */
 const LIST_REFRESH_MS = 30_000;
+
+export interface Schema {
+  schema: string;
+  /** Avro if absent. */
+  schemaType?: string;
+  references?: { name: string; subject: string; version: number }[];
+}
 
 interface Version extends Schema {
   subject: string;
@@ -66,11 +72,16 @@ function Comparison({ shown, version }: { shown: Version; version: string }): VN
 
 /** Registers a first version, or the one after `last`. */
 function Register({ subject, last }: { subject?: string; last?: Schema }): VNode {
-  const run = async (form: Values): Promise<void> => {
+  const run = async (form: Values): Promise<string> => {
     const name = subject ?? form.subject ?? "";
     const { schema, schemaType = last?.schemaType } = form;
-    await request("POST", path`/subjects/${name}/versions`, { schema, schemaType, references: last?.references });
+    const { id } = await request<Version>("POST", path`/subjects/${name}/versions`, {
+      schema,
+      schemaType,
+      references: last?.references,
+    });
     location.assign(path`#/schemas/${name}`);
+    return `The definition has the schema id ${id} in ${name}.`;
   };
   return (
     <Action
@@ -112,6 +123,7 @@ export function Schemas(): VNode {
       <List
         from={{ ...subjects, data }}
         noun="subjects"
+        kind="topics"
         columns={COLUMNS}
         id={(of) => of.subject}
         hint="Choose Register schema, or give a serializer this server's address as its schema registry."
@@ -138,6 +150,7 @@ export function SubjectPage({ name }: { name: string }): VNode {
           title={`Compatibility of ${name}`}
           verb="Save"
           run={(form) => request("PUT", path`/config/${name}`, form)}
+          outcome={`Saved the compatibility of ${name}.`}
           done={config.reload}
         >
           <Choice

@@ -15,10 +15,29 @@ interface SmartModule {
   sha256: string;
   stored_at: number;
   topics: string[];
+  /** Those that run an earlier version, with its SHA-256. */
+  outdated: Record<string, string>;
 }
 
-function upload({ name = "", replace }: Values, form: FormData): Promise<void> {
-  return request("PUT", withQuery(path`smartmodules/${name}`, { replace: !!replace }), form.get("module") as File);
+const KEEPS_VERSION = "Topics and views keep the version that they run, until you edit and save their transforms.";
+
+async function upload({ name = "", replace }: Values, form: FormData): Promise<string> {
+  await request("PUT", withQuery(path`smartmodules/${name}`, { replace: !!replace }), form.get("module") as File);
+  return `Stored SmartModule ${name}.${replace ? ` ${KEEPS_VERSION}` : ""}`;
+}
+
+function UsedBy({ topics, outdated }: SmartModule): VNode {
+  return (
+    <>
+      <TopicLinks names={topics.filter((topic) => !Object.hasOwn(outdated, topic))} />
+      {Object.entries(outdated).map(([topic, hash]) => (
+        <p key={topic} class="warn">
+          {topic} runs the earlier version {hash.slice(0, 12)}. To update it,{" "}
+          <a href={path`#/topics/${topic}/configuration?search=transforms`}>edit and save its transforms</a>.
+        </p>
+      ))}
+    </>
+  );
 }
 
 export function SmartModules(): VNode {
@@ -31,10 +50,10 @@ export function SmartModules(): VNode {
   const columns: Column<SmartModule>[] = [
     ["SmartModule", (of) => of.name, "", "name"],
     ["Kind", (of) => <Badge>{of.kind}</Badge>, "", "kind"],
-    ["Used by", (of) => <TopicLinks names={of.topics} />],
-    ["Stored", (of) => time(of.stored_at).slice(0, -4), "", "stored_at"],
-    ["SHA-256", (of) => of.sha256.slice(0, 12), "mono"],
-    ["Size", (of) => size(of.bytes), "number", "bytes"],
+    ["Used by", UsedBy],
+    ["Stored", (of) => time(of.stored_at).slice(0, -4), "wide", "stored_at"],
+    ["SHA-256", (of) => of.sha256.slice(0, 12), "mono wide"],
+    ["Size", (of) => size(of.bytes), "number wide", "bytes"],
     ["Actions", remove, "buttons"],
   ];
   return (
@@ -53,6 +72,7 @@ export function SmartModules(): VNode {
           <label class="check">
             <input type="checkbox" name="replace" /> Replace an existing module
           </label>
+          <p class="muted">{KEEPS_VERSION}</p>
         </Action>
       </Header>
       <List
@@ -73,8 +93,9 @@ const VIEW_COLUMNS: Column<Topic>[] = [
   ["Partitions", (of) => of.partition_count, "number", "partition_count"],
 ];
 
-function createView({ name, source, transforms }: Values): Promise<void> {
-  return request("POST", "topics", { name, configs: { "view.source": source, "view.transforms": transforms } });
+async function createView({ name, source, transforms }: Values): Promise<string> {
+  await request("POST", "topics", { name, configs: { "view.source": source, "view.transforms": transforms } });
+  return `Created view ${name}.`;
 }
 
 export function Views(): VNode {
@@ -97,6 +118,7 @@ export function Views(): VNode {
       <List
         from={views}
         noun="views"
+        kind="views"
         columns={VIEW_COLUMNS}
         id={(of) => of.name}
         hint="A view is a topic that shows another one through filters and maps. Choose Create view."

@@ -2,8 +2,10 @@
 
 import type { VNode } from "preact";
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
+import { inConsoleTerms } from "../advice";
 import type { HttpError, Position } from "../api";
 import { type CatalogTable, loadCatalog, TOPICS } from "../catalog";
+import { Dialog, ONCE } from "../components/action";
 import { Catalog } from "../components/catalog";
 import { Deploy } from "../components/deploy";
 import { History, remember } from "../components/history";
@@ -14,7 +16,7 @@ import type { Editor } from "../editor";
 import { EXAMPLES, namesFor, tableWithRows } from "../examples";
 import { duration } from "../format";
 import { setParameters, useRoute } from "../route";
-import { useSql } from "../sql";
+import { mayHaveChanged, useSql } from "../sql";
 import "./sql.css";
 
 /** Outlasts a visit to another page. It is not in the URL, because it may hold passwords. */
@@ -45,7 +47,7 @@ function Problem({ error, sql, go }: { error: HttpError; sql: string; go: (offse
   const [, word, rest] = /^(\w+|.?)(.*)$/su.exec(place?.after ?? "") ?? [];
   return (
     <div class="alert problem" role="alert">
-      <p>{error.message}</p>
+      <p>{inConsoleTerms(error.message)}</p>
       {place && (
         <div class="toolbar">
           <button type="button" onClick={() => go(place.offset)}>
@@ -80,7 +82,9 @@ export function SqlPage(): VNode {
   const [editor, setEditor] = useState<Editor>();
   const [failure, setFailure] = useState<Error>();
   const [opened, setOpened] = useState<CatalogTable>();
-  const { run, start, cancel } = useSql();
+  const { run, latest, start, cancel } = useSql();
+  const [isAsking, setAsking] = useState(false);
+  const runButton = useRef<HTMLButtonElement>(null);
   const catalog = useCatalog();
   const host = useRef<HTMLDivElement>(null);
   const tables = useRef<CatalogTable[]>([]);
@@ -91,12 +95,19 @@ export function SqlPage(): VNode {
     if (hasChanged) catalog.reload();
   }, [hasChanged, catalog.reload]);
 
-  const execute = useCallback(() => {
-    if (!draft.text.trim()) return;
+  const send = useCallback(() => {
     setSent(({ round }) => ({ sql: draft.text, round: round + 1 }));
     remember(draft.text);
     start(draft.text);
   }, [start]);
+  const execute = useCallback(() => {
+    const last = latest.current;
+    const isSame = last?.sql.trim() === draft.text.trim();
+    // Another text takes the place of a query that shows rows, but not of a statement that may be changing something.
+    if (!draft.text.trim() || (last?.state === "running" && (isSame || last.results.length === 0))) return;
+    if (last && isSame && mayHaveChanged(last)) setAsking(true);
+    else send();
+  }, [send]);
   useEffect(() => {
     const changed = (text: string): void => {
       draft = { text, job: text ? draft.job : undefined };
@@ -154,9 +165,35 @@ export function SqlPage(): VNode {
           <Alert error={failure} />
           <div ref={host} class="card sql-editor" />
           <div class="toolbar">
-            <button type="button" class="primary" disabled={!sql.trim()} onClick={execute} title="Ctrl+Enter">
+            <button
+              ref={runButton}
+              type="button"
+              class="primary"
+              disabled={!sql.trim()}
+              aria-busy={run?.state === "running"}
+              onClick={execute}
+              title="Ctrl+Enter"
+              {...ONCE}
+            >
               Run
             </button>
+            {isAsking && (
+              <Dialog
+                title="Run these statements again?"
+                verb="Run again"
+                danger
+                run={async () => send()}
+                opener={runButton.current}
+                closed={() => setAsking(false)}
+              >
+                <p>
+                  {hasChanged
+                    ? "The last run has made its changes already"
+                    : "The last run was interrupted, and may have made changes"}
+                  . Another run makes them again.
+                </p>
+              </Dialog>
+            )}
             <button type="button" disabled={run?.state !== "running"} onClick={cancel}>
               Cancel query
             </button>

@@ -1,15 +1,17 @@
 // The live tables of a job: the sinks of a SQL script, or the states of a dataflow.
 
 import type { VNode } from "preact";
-import { useCallback, useMemo } from "preact/hooks";
+import { useCallback, useMemo, useState } from "preact/hooks";
 import { withQuery } from "../api";
 import { Badge, Empty, Loaded } from "../components/page";
-import { Results, RunState } from "../components/results";
+import { Messages, Rows } from "../components/results";
+import { count } from "../format";
 import { backOff, type Pace, usePolled } from "../resource";
 import { setParameters, useRoute } from "../route";
 import { quoted, type Row, type Run, rowsOf, runToEnd } from "../sql";
 
-const ROWS = 1000;
+/** The rows that are loaded at first, and on request. A run has at most 10,000, of which one shows that there are more. */
+const [ROWS, MORE_ROWS] = [1000, 9999];
 /** The pause after a small result. Each row adds to it. */
 const REFRESH_MS = 1000;
 const ROW_MS = 4;
@@ -36,13 +38,31 @@ function paced<T>(refreshMs: (data: T) => number | undefined): Pace<T> {
 
 const rowCount = (run?: Run): number => run?.results[0]?.rows.length ?? 0;
 
-function Contents({ job, name, names }: { job: string; name: string; names: string[] }): VNode {
-  const sql = `SELECT * FROM ${quoted(job)}.${quoted(name)} LIMIT ${ROWS}`;
+interface Props {
+  job: string;
+  /** Whether the job keeps its tables up to date. */
+  isUpdating: boolean;
+}
+
+function Contents({ job, isUpdating, name, names }: Props & { name: string; names: string[] }): VNode {
+  const order = useState<string | null>(null);
+  const [limit, setLimit] = useState(ROWS);
+  const [sort] = order;
+  const sorting = sort && ` ORDER BY ${Math.abs(Number(sort)) + 1}${sort.startsWith("-") ? " DESC" : ""} NULLS LAST`;
+  const whole = `SELECT * FROM ${quoted(job)}.${quoted(name)}${sorting ?? ""}`;
+  const sql = `${whole} LIMIT ${limit + 1}`;
   const table = usePolled(
     useCallback((signal: AbortSignal) => runToEnd(sql, signal), [sql]),
     useMemo(() => paced<Run>((run) => (rowCount(run) ? REFRESH_MS + ROW_MS * rowCount(run) : undefined)), [sql]),
   );
-  const run = table.isStale ? undefined : table.data;
+  const run = table.data;
+  // While more rows are on their way, these are still a part.
+  const loaded = run?.sql.endsWith(` ${ROWS + 1}`) ? ROWS : MORE_ROWS;
+  const isPart = rowCount(run) > loaded || run?.state === "truncated";
+  const result = useMemo(
+    () => run?.results[0] && { ...run.results[0], rows: run.results[0].rows.slice(0, loaded) },
+    [run],
+  );
   return (
     <>
       <div class="toolbar">
@@ -56,23 +76,38 @@ function Contents({ job, name, names }: { job: string; name: string; names: stri
           ))}
         </select>
         {run &&
-          (table.error || run.messages.length > 0 ? (
+          (table.error || !isUpdating ? (
             <Badge tone="warn">Out of date</Badge>
           ) : (
-            <Badge tone="good">Live</Badge>
+            <Badge tone={run.messages.length > 0 ? "warn" : "good"}>
+              {run.messages.length > 0 ? "Live, with a notice" : "Live"}
+            </Badge>
           ))}
-        {run?.state === "truncated" && <RunState run={run} />}
-        {rowCount(run) === ROWS && <span class="muted">The table may have more rows.</span>}
-        <a class="end" href={withQuery("#/sql", { sql })}>
+        {isPart && <span class="muted">The table has more rows. Sorting and Export cover all of them.</span>}
+        {isPart && limit === ROWS && (
+          <button type="button" onClick={() => setLimit(MORE_ROWS)}>
+            Load up to {count(MORE_ROWS)}
+          </button>
+        )}
+        <a class="end" href={withQuery("#/sql", { sql: whole })}>
           Open in the editor
         </a>
       </div>
-      <Loaded from={{ ...table, data: run }}>{(data) => <Results key={name} run={data} />}</Loaded>
+      <Loaded from={table}>
+        {(data) => (
+          <>
+            <Messages run={data} />
+            <div class="listed" aria-busy={table.isStale}>
+              {result && <Rows result={result} isPart={isPart} whole={whole} order={order} />}
+            </div>
+          </>
+        )}
+      </Loaded>
     </>
   );
 }
 
-export function Tables({ job }: { job: string }): VNode {
+export function Tables({ job, isUpdating }: Props): VNode {
   const chosen = useRoute().query.get("table");
   // The information schema has most tables of jobs in `public`, and this statement has each under its job.
   const load = async (signal: AbortSignal): Promise<Row[]> =>
@@ -82,7 +117,9 @@ export function Tables({ job }: { job: string }): VNode {
     useMemo(() => paced<Row[]>((rows) => (rows.length > 0 ? NAMES_REFRESH_MS : undefined)), [job]),
   );
   const names = (listing.isStale ? undefined : listing.data)?.map(([, name]) => name ?? "");
-  if (names?.[0] !== undefined) return <Contents job={job} name={chosen ?? names[0]} names={names} />;
+  const name = chosen ?? names?.[0];
+  if (name !== undefined && names?.length)
+    return <Contents key={name} job={job} isUpdating={isUpdating} name={name} names={names} />;
   return (
     <Loaded from={{ ...listing, data: names }}>
       {() => (

@@ -2,11 +2,11 @@
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { type Int, path } from "../api";
+import { type HttpError, type Int, path } from "../api";
 import { Delete } from "../components/action";
 import { Sparkline } from "../components/chart";
 import { Configuration } from "../components/configs";
-import { Badge, Header, Loaded, Stats, Tabs } from "../components/page";
+import { Badge, Empty, Header, Loaded, Stats, Tabs } from "../components/page";
 import { type Column, Table, TopicLinks } from "../components/table";
 import { TopicUsers } from "../components/users";
 import { count, size } from "../format";
@@ -70,21 +70,19 @@ export function TopicPage({ name }: { name: string }): VNode {
   const topic = useResource<Topic & { partitions: Partition[]; transforms?: Transform[] }>(path`topics/${name}`);
   const rates = useRates(topic.data);
   // Each change makes the browser read its records again.
-  const [change, setChange] = useState({ outcome: "", round: 0 });
-  const changed = (outcome: string): void => {
-    setChange((last) => ({ outcome, round: last.round + 1 }));
+  const [round, setRound] = useState(0);
+  const changed = (): void => {
+    setRound((last) => last + 1);
     topic.reload();
   };
+  const isGone = (topic.error as HttpError | undefined)?.status === 404;
   const source = topic.data?.view_of;
   return (
     <>
       <Header title={name} section="Topics" badge={topic.data && <Health topic={topic.data} />}>
-        <span role="status" class="muted">
-          {change.outcome}
-        </span>
         <Delete
           label={source ? "Delete view" : "Delete topic"}
-          what={`topic ${name}`}
+          what={`${source ? "view" : "topic"} ${name}`}
           route={path`topics/${name}`}
           done={() => location.assign("#/topics")}
         >
@@ -94,33 +92,41 @@ export function TopicPage({ name }: { name: string }): VNode {
         {!source && <DeleteRecords topic={name} done={changed} />}
         {!source && <Produce topic={name} done={changed} />}
       </Header>
-      <Loaded from={topic}>
-        {(of) => (
-          <>
-            <Stats
-              values={{
-                "Records/s": <Sparkline values={rates(name)} />,
-                [source ? "Source records" : "Records"]: count(of.records),
-                ...(source ? { "View of": <TopicLinks names={[source]} /> } : { Size: size(of.bytes) }),
-                Partitions: count(of.partition_count),
-                Replicas: of.replication_factor,
-              }}
-            />
-            {of.transforms?.map((transform) => (
-              <TransformStatus key={transform.kind} of={transform} />
-            ))}
-            <Tabs label="Topic" base={path`#/topics/${name}`} titles={TABS} current={tab} />
-            {tab === "records" && <Records key={change.round} topic={name} partitions={of.partition_count} />}
-            {tab === "chart" && <Latest topic={name} />}
-            {tab === "partitions" && (
-              <Table rows={of.partitions} columns={PARTITION_COLUMNS} id={(row) => row.partition} />
-            )}
-            {tab === "consumers" && <Consumers topic={name} />}
-            {tab === "configuration" && <Configuration route={path`topics/${name}/configs`} />}
-            {tab === "acls" && <AclList topic={name} />}
-          </>
-        )}
-      </Loaded>
+      {isGone ? (
+        <Empty title="No such topic">It does not exist, or has been deleted.</Empty>
+      ) : (
+        <Loaded from={topic}>
+          {(of) => (
+            <>
+              <Stats
+                values={{
+                  ...(source
+                    ? { "View of": <TopicLinks names={[source]} /> }
+                    : {
+                        "Records/s": <Sparkline values={rates(name)} />,
+                        Records: count(of.records),
+                        Size: size(of.bytes),
+                      }),
+                  Partitions: count(of.partition_count),
+                  Replicas: of.replication_factor,
+                }}
+              />
+              {of.transforms?.map((transform) => (
+                <TransformStatus key={transform.kind} of={transform} />
+              ))}
+              <Tabs label="Topic" base={path`#/topics/${name}`} titles={TABS} current={tab} />
+              {tab === "records" && <Records key={round} topic={name} />}
+              {tab === "chart" && <Latest topic={name} />}
+              {tab === "partitions" && (
+                <Table rows={of.partitions} columns={PARTITION_COLUMNS} id={(row) => row.partition} />
+              )}
+              {tab === "consumers" && <Consumers topic={name} />}
+              {tab === "configuration" && <Configuration route={path`topics/${name}/configs`} />}
+              {tab === "acls" && <AclList topic={name} />}
+            </>
+          )}
+        </Loaded>
+      )}
     </>
   );
 }

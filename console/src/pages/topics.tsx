@@ -9,7 +9,6 @@ import { type Column, List, useListing } from "../components/table";
 import { count, size } from "../format";
 import { type Rate, useRates } from "../rates";
 import { setParameters, useRoute } from "../route";
-import { inUnitOf } from "../units";
 
 export interface Topic {
   name: string;
@@ -65,13 +64,14 @@ function topicColumns(rates: (name: string) => Rate[]): Column<Topic>[] {
   ];
 }
 
-function create({ name, partitions, replicas, configs }: Values): Promise<void> {
-  return request("POST", "topics", {
+async function create({ name, partitions, replicas, configs }: Values): Promise<string> {
+  await request("POST", "topics", {
     name,
     partitions: partitions ? Number(partitions) : null,
     replication_factor: replicas ? Number(replicas) : null,
-    configs: Object.fromEntries(pairs(configs).map(([key, value]) => [key, inUnitOf(key, value.trim())])),
+    configs: Object.fromEntries(pairs(configs).map(([key, value]) => [key, value.trim()])),
   });
+  return `Created topic ${name}.`;
 }
 
 export function Topics(): VNode {
@@ -94,6 +94,7 @@ export function Topics(): VNode {
       <List
         from={topics}
         noun="topics"
+        kind="topics"
         columns={topicColumns(rates)}
         id={(of) => of.name}
         none={fault ? "No affected topics" : undefined}

@@ -25,7 +25,7 @@ export function TransformStatus({ of }: { of: Transform }): VNode {
           Read: count(of.read),
           Passed: count(of.passed),
           Filtered: count(of.filtered),
-          Failed: count(of.failed),
+          Failed: <span class={of.failed > 0 ? "warn" : ""}>{count(of.failed)}</span>,
         }}
       />
       {of.missing_brokers.length > 0 && (

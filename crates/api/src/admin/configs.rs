@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 use thalweg_client::quantity::in_unit_of;
 use thalweg_client::{Client, check_text};
-use thalweg_metadata::config::is_balancer_setting;
+use thalweg_metadata::config::{is_balancer_setting, is_security_setting};
 use thalweg_metadata::start::thalweg_default;
 use thalweg_wire::Str;
 use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -22,6 +22,7 @@ use thalweg_wire::messages::{
 use utoipa::ToSchema;
 
 use super::brokers::connect;
+use super::image;
 use crate::caller::Caller;
 use crate::error::{ApiError, ApiResult};
 use crate::extract::Body;
@@ -32,7 +33,6 @@ const RESOURCE_BROKER: i8 = 4;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// The settings that change only for the whole cluster. A broker describes those that are set.
 const BALANCER_SETTINGS: [&str; 6] = [
     "thalweg.balancer.bytes.per.second",
     "thalweg.balancer.dead.node.ms",
@@ -42,8 +42,22 @@ const BALANCER_SETTINGS: [&str; 6] = [
     "thalweg.balancer.moves.per.node",
 ];
 
-/// Kafka changes these while it runs, so DescribeConfigs does not call them read-only.
-const NEED_RESTART: [&str; 2] = ["listeners", "listener.security.protocol.map"];
+/// Whether a change is refused or would wait for a restart, although DescribeConfigs follows Kafka
+/// in not calling the config read-only.
+fn is_fixed(name: &str) -> bool {
+    let fixed = [
+        "listeners",
+        "listener.security.protocol.map",
+        "config.providers",
+        "view.source",
+    ];
+    fixed.contains(&name) || is_security_setting(name)
+}
+
+/// Whether a broker's setting can change only for all brokers at once.
+fn is_cluster_wide(name: &str) -> bool {
+    is_balancer_setting(name) || name == "min.insync.replicas"
+}
 
 /// The value of a config. A text may have the units of the command line, as in `7d` or `10GiB`.
 #[derive(Deserialize, ToSchema)]
@@ -84,7 +98,7 @@ pub(super) struct Config {
     /// Whether it is set on the topic or the broker itself, and can be reset.
     overridden: bool,
     source: Source,
-    /// Whether only a restart can change it.
+    /// Whether it cannot change, or only with a restart.
     read_only: bool,
     /// Whether Thalweg uses it. It accepts the other settings of Kafka for compatibility.
     has_effect: bool,
@@ -166,6 +180,8 @@ impl Resource {
         let result = response.results.pop().unwrap_or_default();
         let subject = format!("cannot read the configuration of {}", self.title);
         check_text(result.error_code, result.error_message.as_ref(), &subject)?;
+        let is_view = self.kind == RESOURCE_TOPIC
+            && (image(caller)?.topic(&self.name)).is_some_and(|it| it.view_of.is_some());
         let configs = result.configs.into_iter().map(|it| {
             let source = match it.config_source {
                 1 => Source::Topic,
@@ -174,7 +190,7 @@ impl Resource {
                 4 => Source::File,
                 _ => Source::Default,
             };
-            let cluster_wide = is_balancer_setting(&it.name);
+            let cluster_wide = self.kind == RESOURCE_BROKER && is_cluster_wide(&it.name);
             let overridden = source
                 == if cluster_wide {
                     Source::Cluster
@@ -187,8 +203,10 @@ impl Resource {
             Config {
                 overridden,
                 source,
-                read_only: it.read_only || NEED_RESTART.contains(&it.name.as_str()),
-                has_effect: (caller.guard.node).has_effect(&it.name, self.kind == RESOURCE_TOPIC),
+                read_only: it.read_only || is_fixed(&it.name),
+                // A view has no storage.
+                has_effect: (!is_view || it.name.starts_with("view."))
+                    && (caller.guard.node).has_effect(&it.name, self.kind == RESOURCE_TOPIC),
                 cluster_wide,
                 sensitive: it.is_sensitive,
                 fallback,
@@ -198,16 +216,22 @@ impl Resource {
         });
 
         let mut configs: Vec<_> = configs.collect();
-        for name in BALANCER_SETTINGS {
-            if self.kind == RESOURCE_BROKER && configs.iter().all(|it| it.name != name) {
+        // DescribeConfigs has these only while they are set.
+        let optional: &[&str] = match self.kind {
+            RESOURCE_BROKER => &BALANCER_SETTINGS,
+            _ if is_view => &["view.transforms"],
+            _ => &[],
+        };
+        for &name in optional {
+            if configs.iter().all(|it| it.name != name) {
                 configs.push(Config {
                     name: name.to_owned(),
-                    value: thalweg_default(name).map(str::to_owned),
+                    value: Some(thalweg_default(name).unwrap_or_default().to_owned()),
                     overridden: false,
                     source: Source::Default,
                     read_only: false,
                     has_effect: true,
-                    cluster_wide: true,
+                    cluster_wide: is_cluster_wide(name),
                     sensitive: false,
                     fallback: None,
                 });
@@ -298,7 +322,7 @@ pub(super) async fn describe_broker(
 }
 
 /// Sets configs of a running broker, all or none. Null removes a value that was set in this way.
-/// A request with only the balancer's settings changes them for the whole cluster.
+/// A request with only `cluster_wide` settings changes them for the whole cluster.
 #[utoipa::path(patch, path = "/brokers/{broker}/configs", operation_id = "alter_broker_configs", tag = "cluster", params(("broker" = i32, Path)),
     request_body = BTreeMap<String, Setting>, responses((status = NO_CONTENT)))]
 pub(super) async fn alter_broker(
@@ -307,7 +331,7 @@ pub(super) async fn alter_broker(
     Body(changes): Body<Changes>,
 ) -> ApiResult<StatusCode> {
     let (id, connection) = connect(&caller, &broker).await?;
-    let broker = if changes.keys().all(|name| is_balancer_setting(name)) {
+    let broker = if changes.keys().all(|name| is_cluster_wide(name)) {
         Resource::all_brokers()
     } else {
         Resource::broker(id)
