@@ -440,28 +440,28 @@ mod tests {
     }
 
     proptest! {
-            #[test]
-            fn any_text_round_trips(
-                key in option::of("(?s).{0,8}"),
-                value in option::of("[a\"',;|\t\r\n \u{feff}\u{e9}]{0,12}"),
-                delimiter in "[,;|]",
-            ) {
-                let draft = Draft {
-                    key: key.map(String::into_bytes),
-                    value: value.map(String::into_bytes),
-                    headers: Vec::new(),
-                    timestamp: Some(0),
-                    is_copy: true,
-    messages: [None, None],
-                };
-                let writer = CsvWriter(delimiter.parse().unwrap());
-                let mut out = Vec::new();
-                writer.header(&mut out);
-                with_record(&draft, |origin, record| writer.row(origin, record, &mut out).unwrap());
-                let text = String::from_utf8(out).unwrap();
-                prop_assert_eq!(read(&text, &FieldSelection::default()).unwrap(), [draft], "{}", text);
-            }
+        #[test]
+        fn any_text_round_trips(
+            key in option::of("(?s).{0,8}"),
+            value in option::of("[a\"',;|\t\r\n \u{feff}\u{e9}]{0,12}"),
+            delimiter in "[,;|]",
+        ) {
+            let draft = Draft {
+                key: key.map(String::into_bytes),
+                value: value.map(String::into_bytes),
+                headers: Vec::new(),
+                timestamp: Some(0),
+                is_copy: true,
+                messages: [None, None],
+            };
+            let writer = CsvWriter(delimiter.parse().unwrap());
+            let mut out = Vec::new();
+            writer.header(&mut out);
+            with_record(&draft, |origin, record| writer.row(origin, record, &mut out).unwrap());
+            let text = String::from_utf8(out).unwrap();
+            prop_assert_eq!(read(&text, &FieldSelection::default()).unwrap(), [draft], "{}", text);
         }
+    }
 
     #[test]
     fn binary_data_is_rejected() {
