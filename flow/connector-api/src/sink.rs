@@ -41,11 +41,25 @@ pub struct Batch<'a> {
     pub records: &'a [Record],
 }
 
+/// The form in which a sink gets the rows of a table, whatever format its topic has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum TableRows {
+    /// Change events with PostgreSQL's text, as `postgres-source` writes them.
+    Events,
+    /// A JSON object for each row, and a tombstone for each deletion. The key is a JSON object too.
+    Documents,
+}
+
 /// Takes records to another system.
 #[async_trait(?Send)]
 pub trait Sink: Endpoint {
     /// Connects.
     async fn open<'a>(&'a self, context: &'a Context) -> Result<Box<dyn Writer + 'a>>;
+
+    /// Returns how it needs the rows of a table, if it can keep a copy of one.
+    fn table_rows(&self) -> Option<TableRows> {
+        None
+    }
 
     /// When to write.
     fn batching(&self) -> Batching {
@@ -126,12 +140,20 @@ pub trait Deletions {
     }
 }
 
+/// The deletions of a topic in which a tombstone deletes the row of its key.
+pub struct ByKey;
+
+impl Deletions for ByKey {}
+
 /// An open sink. After any error but [`Rejected`](crate::Error::Rejected), it is dropped.
 #[async_trait(?Send)]
 pub trait Writer {
     /// Comes before the first write, for a destination that cannot tell a process from its
     /// successor.
     fn fence_with(&mut self, _ownership: Rc<dyn Ownership>) {}
+
+    /// Comes first, if the records are [rows](Sink::table_rows) that replace each other by their keys.
+    fn replace_by_key(&mut self) {}
 
     /// Returns how the sink reads deletions, if it applies any.
     fn deletions(&self) -> Option<Box<dyn Deletions>> {

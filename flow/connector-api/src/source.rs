@@ -31,6 +31,12 @@ pub fn position<T: DeserializeOwned>(positions: &Positions, name: &str) -> Resul
 /// Brings records from another system.
 #[async_trait(?Send)]
 pub trait Source: Endpoint {
+    /// Removes the [leftover](Endpoint::leftover) of a job that has stopped for good. Returns false if
+    /// it leaves that to the user.
+    async fn release(&self, _job: &str, _secrets: &crate::Secrets) -> Result<bool> {
+        Ok(false)
+    }
+
     /// Connects, and sends what follows `positions` until the input ends or an error occurs. It may
     /// be cancelled at any point.
     async fn read(

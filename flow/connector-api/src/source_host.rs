@@ -56,6 +56,9 @@ pub struct CapturedTable {
     pub key: Vec<String>,
     /// The database's type of each column that records have as text, but that compares differently.
     pub source_types: std::collections::BTreeMap<String, String>,
+    /// Whether other tables inherit from it, whose rows its topic lacks.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_children: bool,
 }
 
 /// The records that the readers of a captured topic need, from fewer to more.

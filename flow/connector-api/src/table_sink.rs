@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use flow_cdc::debezium::{BinaryMode, DecimalMode, Modes};
-use flow_model::Options;
+use flow_model::{Field, Options};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -12,7 +12,7 @@ use crate::values::{Span, Text};
 use crate::{Backoff, Endpoint, Secrets};
 
 /// A table that takes the records of all partitions in one commit, together with their offsets.
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub struct TableSink {
     catalog: BTreeMap<String, Text>,
@@ -23,9 +23,14 @@ pub struct TableSink {
     /// The types of columns by name.
     #[serde(default)]
     pub columns: Map<String, Value>,
-    /// The columns by which rows replace each other.
-    #[serde(default)]
-    pub key: Vec<String>,
+    /// The columns by which rows replace each other, unless the topic is to tell them.
+    pub key: Option<Vec<String>>,
+    /// The table that the topic holds, if the brokers have its definition.
+    #[serde(skip)]
+    pub stored: Option<StoredTable>,
+    /// Whether the topic has no definition yet, so that a change of a row must wait for one.
+    #[serde(skip)]
+    pub awaits_key: bool,
     /// The partition fields of a new table.
     pub partition_by: Option<Vec<String>>,
     /// The only table whose changes are taken from the topic.
@@ -37,6 +42,13 @@ pub struct TableSink {
     binary_handling_mode: Option<BinaryMode>,
     backoff_min: Option<Span>,
     backoff_max: Option<Span>,
+}
+
+/// A view, or another table with a stored definition.
+#[derive(Clone)]
+pub struct StoredTable {
+    /// Its columns. Those of the key of a view can be NULL.
+    pub columns: Vec<Field>,
 }
 
 /// What the values of a topic are.
@@ -65,6 +77,11 @@ impl RecordFormat {
 }
 
 impl TableSink {
+    /// The columns by which rows replace each other, as far as they are known.
+    pub fn key(&self) -> &[String] {
+        self.key.as_deref().unwrap_or_default()
+    }
+
     /// The catalog's properties under their names in SQL, with their secrets if there are any.
     pub fn catalog(&self, secrets: Option<&Secrets>) -> Result<Options, String> {
         let properties = self.catalog.iter().map(|(key, Text(text))| {
@@ -122,7 +139,7 @@ impl Endpoint for TableSink {
                 "`source-table` needs its schema or database, such as public.orders"
             }
             _ if self.format == RecordFormat::Raw
-                && !(self.key.is_empty() && self.columns.is_empty()) =>
+                && !(self.key().is_empty() && self.columns.is_empty()) =>
             {
                 "the format `raw` has no `columns` and no `key`"
             }

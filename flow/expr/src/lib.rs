@@ -22,7 +22,7 @@ pub use expr::{Context, Expr, ExprKind, Function};
 pub use functions::{
     call, call_external, function_names, guarded, standard, stream_function_names,
 };
-pub use functions::{clock, dialect, numeric, source_types};
+pub use functions::{clock, dialect, numeric, source_types, windows};
 pub use user_aggregate::aggregate_arguments;
 
 type Result<T, E = String> = std::result::Result<T, E>;

@@ -1,6 +1,7 @@
 //! Record formats with Flink's options and conversions: the [`FORMATS`], and those that use a schema
 //! registry.
 
+mod amend;
 mod avro;
 mod avro_header;
 mod binlog_json;

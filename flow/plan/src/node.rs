@@ -52,6 +52,10 @@ pub enum Role {
     WindowStart,
     /// `window_end`.
     WindowEnd(Clock),
+    /// The start of a window of this many milliseconds that no watermark closes.
+    OpenStart(i64),
+    /// The end of such a window. Either bound tells the other.
+    OpenEnd(i64),
 }
 
 /// What advances time.

@@ -286,7 +286,7 @@ impl Derivation {
                 Role::WindowEnd(_) => Some(ReleaseTime::WindowEnd),
                 Role::WindowStart => is_fixed.then_some(ReleaseTime::WindowStart),
                 Role::Time(_) => is_aggregate.then_some(ReleaseTime::Row),
-                Role::Plain | Role::FormerTime(_) => None,
+                Role::Plain | Role::FormerTime(_) | Role::OpenStart(_) | Role::OpenEnd(_) => None,
             };
         }
     }

@@ -44,7 +44,6 @@ pub(crate) async fn fold(catalog: &Arc<dyn Catalog>, statement: &mut Statement) 
             spellings.add(name);
         }
         spellings.add_fields(table.fields());
-        spellings.add_fields(table.typed().as_ref().map_or(&[], |it| it.fields()));
     }
     let _ = walk_mut(statement, &mut spellings);
 }

@@ -16,8 +16,6 @@ pub(crate) const DATABASE: &str = "thalweg";
 pub(crate) const DEFAULT_SCHEMA: &str = "public";
 /// The schema of the [typed](Table::typed) tables of topics. It is not listed.
 pub(crate) const TYPED_SCHEMA: &str = "typed";
-/// The catalog in which each topic that has a typed table stands for that.
-pub(crate) const TYPED_DATABASE: &str = "thalweg_typed";
 
 /// Rows that start with one value for each field of their table.
 pub type Rows = Vec<Vec<Value>>;
@@ -97,6 +95,10 @@ pub trait Table: Send + Sync {
     /// Returns the table of the rows inside the records, if this is a topic of Debezium or Kafka
     /// Connect.
     fn typed(&self) -> Option<Arc<dyn Table>> {
+        None
+    }
+    /// Returns the table that a topic's name means without a schema, unless that is its records.
+    fn current_rows(&self) -> Option<Arc<dyn Table>> {
         None
     }
     /// Returns the table with the metadata of its records as further columns, unless it has none or
@@ -225,7 +227,8 @@ async fn resolve_exactly(
             [table, ..] => {
                 let table = catalog.open(table).await?;
                 match table.ambiguity().filter(|_| schema == DEFAULT_SCHEMA) {
-                    None => return Ok(table),
+                    None if schema != DEFAULT_SCHEMA => return Ok(table),
+                    None => return Ok(table.current_rows().unwrap_or(table)),
                     Some(_) if may_be_stale => {}
                     Some(why) => return Err(Error::new(code::INVALID, why)),
                 }

@@ -22,7 +22,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 
-use crate::catalog::{DATABASE, DEFAULT_SCHEMA, TYPED_DATABASE, resolve};
+use crate::catalog::{DATABASE, DEFAULT_SCHEMA, resolve};
 use crate::dialect::computed_fields::first_computed;
 use crate::dialect::scales;
 use crate::erased::Erased;
@@ -453,8 +453,6 @@ impl Engine {
             .collect())
     }
 
-    /// Plans a query. One that names a column which the records of its topics lack is planned for
-    /// the rows inside them.
     async fn plan_for_tables(
         &self,
         mut statement: Statement,
@@ -465,35 +463,15 @@ impl Engine {
         dialect::translate(&mut statement)?;
         let statement = Extended::Statement(Box::new(statement));
         let mut state = self.context().state();
-        let (catalogs, engine) = (MemoryCatalogProviderList::new(), Arc::new(self.nested()));
-        for name in [DATABASE, TYPED_DATABASE] {
-            let namespace = Namespace {
-                engine: Arc::clone(&engine),
-                schema: DEFAULT_SCHEMA.to_owned(),
-                prefers_typed: name == TYPED_DATABASE,
-                has_record_columns,
-            };
-            catalogs.register_catalog(name.to_owned(), Arc::new(namespace));
-        }
-        state.register_catalog_list(Arc::new(catalogs));
-        let planned = state.statement_to_plan(statement.clone()).await;
-        let for_records = match planned.map_err(Error::from) {
-            Err(error) if [code::UNDEFINED_COLUMN, code::INVALID].contains(&error.code) => error,
-            planned => return planned,
+        let catalogs = MemoryCatalogProviderList::new();
+        let namespace = Namespace {
+            engine: Arc::new(self.nested()),
+            schema: DEFAULT_SCHEMA.to_owned(),
+            has_record_columns,
         };
-
-        state.config_mut().options_mut().catalog.default_catalog = TYPED_DATABASE.to_owned();
-        state.statement_to_plan(statement).await.map_err(|error| {
-            let mut for_rows = Error::from(error);
-            if for_rows.message.replace(TYPED_DATABASE, DATABASE) == for_records.message {
-                return for_records;
-            }
-            for_rows.message += &format!(
-                " (with a row for each record of the topic: {})",
-                for_records.message
-            );
-            for_rows
-        })
+        catalogs.register_catalog(DATABASE.to_owned(), Arc::new(namespace));
+        state.register_catalog_list(Arc::new(catalogs));
+        Ok(state.statement_to_plan(statement).await?)
     }
 
     pub(crate) fn constant(&self, batch: RecordBatch) -> Result<LogicalPlan> {

@@ -13,9 +13,11 @@ pub(crate) mod code {
     pub(crate) const WARNING: &str = "01000";
     pub(crate) const PROTOCOL: &str = "08P01";
     pub(crate) const UNSUPPORTED: &str = "0A000";
+    pub(crate) const CARDINALITY: &str = "21000";
     pub(crate) const DATA: &str = "22000";
     pub(crate) const OUT_OF_RANGE: &str = "22003";
     pub(crate) const DIVISION_BY_ZERO: &str = "22012";
+    pub(crate) const DUPLICATE_KEY: &str = "23505";
     pub(crate) const ACTIVE_TRANSACTION: &str = "25001";
     pub(crate) const READ_ONLY: &str = "25006";
     pub(crate) const FAILED_TRANSACTION: &str = "25P02";
@@ -28,6 +30,7 @@ pub(crate) mod code {
     pub(crate) const UNDEFINED_COLUMN: &str = "42703";
     pub(crate) const UNDEFINED_FUNCTION: &str = "42883";
     pub(crate) const UNDEFINED_TABLE: &str = "42P01";
+    pub(crate) const INVALID_REFERENCE: &str = "42P10";
     pub(crate) const INVALID_DEFINITION: &str = "42P17";
     pub(crate) const MEMORY: &str = "53200";
     pub(crate) const LIMIT: &str = "54000";

@@ -13,6 +13,7 @@ mod erased;
 mod error;
 mod expansion;
 mod http;
+mod insertion;
 mod interpreter;
 mod key_catalogs;
 mod modification;
@@ -50,6 +51,7 @@ pub use {
     columns::Chunk,
     dialect::scales::without_padding,
     dialect::source_columns::numeric_as_text,
+    insertion::Insertion,
     interpreter::{Batches, Call, Interpreter, LateNotices, Reply, batches},
     modification::Modification,
     views::{PlannedView, View, ViewKind, ViewText},

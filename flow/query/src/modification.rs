@@ -38,8 +38,8 @@ struct Parts {
     assignments: Vec<(String, Expr)>,
 }
 
-/// Returns the expression in the type of its column. PostgreSQL has no name for a nested type.
-fn assigned(expression: &Expr, to: &DataType) -> Result<Expr> {
+/// Returns the type to which a value of a column is cast. PostgreSQL has no name for a nested type.
+pub(crate) fn cast_type(to: &DataType) -> Result<Option<String>> {
     fn name(to: &DataType, postgres: &Type) -> String {
         match to {
             DataType::Decimal(precision, scale) => format!("numeric({precision}, {scale})"),
@@ -52,6 +52,14 @@ fn assigned(expression: &Expr, to: &DataType) -> Result<Expr> {
             _ => sql_name(postgres),
         }
     }
+    Ok(match postgres_type(columns::array(to, &[])?.data_type()) {
+        Type::JSON => None,
+        postgres => Some(name(to, &postgres)),
+    })
+}
+
+/// Returns the expression in the type of its column.
+fn assigned(expression: &Expr, to: &DataType) -> Result<Expr> {
     let expression = match expression {
         Expr::Identifier(name)
             if name.quote_style.is_none() && name.value.eq_ignore_ascii_case("DEFAULT") =>
@@ -60,10 +68,10 @@ fn assigned(expression: &Expr, to: &DataType) -> Result<Expr> {
         }
         other => other.clone(),
     };
-    let mut cast = match postgres_type(columns::array(to, &[])?.data_type()) {
-        Type::JSON => return Ok(expression),
-        postgres => syntax::expression(&format!("CAST(NULL AS {})", name(to, &postgres)))?,
+    let Some(name) = cast_type(to)? else {
+        return Ok(expression);
     };
+    let mut cast = syntax::expression(&format!("CAST(NULL AS {name})"))?;
     if let Expr::Cast { expr, .. } = &mut cast {
         **expr = expression;
     }
@@ -122,12 +130,16 @@ fn result_fields(fields: &[Field], key: &[Field], estimated: &[usize]) -> Vec<Fi
 impl Modification {
     /// Parses a statement, and names any clause that is not supported.
     pub fn parse(sql: &str) -> Result<Self> {
+        Self::new(syntax::parse_one(sql)?)
+    }
+
+    pub(crate) fn new(statement: Statement) -> Result<Self> {
         let refuse = |what: &str| {
             Err(Error::unsupported(format!(
                 "{what} is not supported in UPDATE and DELETE"
             )))
         };
-        let (tables, filter, sets, returns, is_limited) = match syntax::parse_one(sql)? {
+        let (tables, filter, sets, returns, is_limited) = match statement {
             Statement::Update(it) => {
                 let others = it.from.into_iter().flat_map(
                     |(UpdateTableFromKind::BeforeSet(all) | UpdateTableFromKind::AfterSet(all))| {
@@ -247,6 +259,15 @@ impl Modification {
             }
         }
         Ok(expressions)
+    }
+
+    /// Returns the names of the fields that it sets.
+    pub fn changed<'a>(&self, fields: &'a [Field]) -> Result<Vec<&'a str>> {
+        let set = fields
+            .iter()
+            .zip(self.expressions(fields)?)
+            .filter(|it| it.1.is_some());
+        Ok(set.map(|it| it.0.name.as_str()).collect())
     }
 
     /// Returns the text of the constants that each field is set to, apart from their signs.

@@ -33,8 +33,6 @@ pub(crate) struct Namespace {
     /// Whether tables have the [metadata of their records](Table::with_record_columns).
     pub(crate) has_record_columns: bool,
     pub(crate) schema: String,
-    /// Whether a topic stands for its [typed](Table::typed) table, if it has one.
-    pub(crate) prefers_typed: bool,
 }
 
 impl fmt::Debug for Namespace {
@@ -90,11 +88,7 @@ impl SchemaProvider for Namespace {
         let extended = self
             .has_record_columns
             .then(|| record_columns::extended(&table));
-        let table = extended
-            .flatten()
-            .map(|it| it.0)
-            .or_else(|| table.typed().filter(|_| self.prefers_typed))
-            .unwrap_or(table);
+        let table = extended.flatten().map_or(table, |it| it.0);
         let schema = source_columns::schema(&*table)?;
         let rows = Arc::new(Provider {
             table,

@@ -16,11 +16,10 @@ use crate::syntax::table_name;
 use crate::walk::{visit_expressions, walk_mut};
 use crate::{Engine, Error, Result, Table};
 
-/// Returns a table, or the rows inside its records, with these columns, and their names.
+/// Returns a table with these columns, and their names.
 pub(crate) fn extended(table: &Arc<dyn Table>) -> Option<(Arc<dyn Table>, Vec<Ident>)> {
-    let plain = table.typed().unwrap_or_else(|| Arc::clone(table));
-    let extended = plain.with_record_columns()?;
-    let added = extended.fields()[plain.fields().len()..].iter();
+    let extended = table.with_record_columns()?;
+    let added = extended.fields()[table.fields().len()..].iter();
     let names = added.map(|it| Ident::new(&it.name)).collect();
     Some((extended, names))
 }

@@ -158,11 +158,7 @@ impl Engine {
         let mut known = BTreeMap::<_, Vec<_>>::new();
         for (schema, name) in tables {
             let table = resolve(&self.catalog, schema, name).await?;
-            let forms = [
-                table.typed(),
-                record_columns::extended(&table).map(|it| it.0),
-                Some(table),
-            ];
+            let forms = [record_columns::extended(&table).map(|it| it.0), Some(table)];
             let names = known.entry(name.to_lowercase()).or_default();
             for form in forms.iter().flatten() {
                 names.extend(form.fields().iter().map(|it| it.name.clone()));

@@ -157,6 +157,8 @@ pub(crate) struct TableDefinition {
     pub(crate) position: Position,
     /// The rules of the statements that read the table.
     pub(crate) rules: crate::planner::Rules,
+    /// Whether `LIKE` has made it of a table of the cluster, which it still reads.
+    pub(crate) is_like_imported: bool,
     /// The columns of text that have another type in their database.
     pub(crate) source_types: Vec<(String, flow_model::SourceType)>,
     /// The lengths that the cluster enforces, by column.

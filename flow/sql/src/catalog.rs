@@ -21,7 +21,8 @@ pub const TYPED_SCHEMA: &str = "typed";
 pub const COLUMN_COMMENT: &str = "sink.comment.";
 /// The option of a sink whose Iceberg table the script has dropped and created again.
 pub const REPLACES_TABLE: &str = "sink.replaces-table";
-/// The option of a table that shows a topic: each record is one row, also a tombstone.
+/// The option of a table that shows a topic: each record is one row, also a tombstone. With
+/// `upsert-kafka`, only the last record of each key is.
 pub const ROW_PER_RECORD: &str = "scan.row-per-record";
 /// The option with a JSON array of the fields that are text only because they had no value in a topic's sample.
 pub const UNTYPED_FIELDS: &str = "scan.untyped-fields";
@@ -113,6 +114,12 @@ pub trait Catalog: Send + Sync {
     /// Whether statements that read only its tables keep decimals and source types, and can be
     /// [views](flow_plan::Plan::is_view). Otherwise they are planned as in release 0.5.0.
     fn has_exact_rules(&self) -> bool {
+        false
+    }
+
+    /// Whether release 0.6.0 or earlier has created the job. There, a name means a topic's records or
+    /// their rows, whichever fits the statement, each table has a watermark, and `LIKE` gives Flink's rules.
+    fn has_earlier_meanings(&self) -> bool {
         false
     }
 

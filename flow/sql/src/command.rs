@@ -114,6 +114,10 @@ pub struct NewRows {
     pub count: usize,
     /// Whether the session or a hint, and not the cluster alone, has given the table its options.
     pub is_declared: bool,
+    /// The text of its clause `ON CONFLICT`.
+    pub on_conflict: Option<String>,
+    /// The session's time zone.
+    pub zone: Zone,
 }
 
 /// The table that `DROP` names.
@@ -197,6 +201,17 @@ impl Session<'_> {
             .any(|verb| parser.is(verb))
         {
             return Ok(None);
+        }
+        if let Some(start) = parser.conflict_clause() {
+            // The engine for queries evaluates the clause, as it does an UPDATE.
+            let clause = Lines::new(text).rest(start);
+            if let Some(Command::Insert(mut rows)) =
+                self.command(&text[..text.len() - clause.len()], later)?
+                && !rows.is_declared
+            {
+                rows.on_conflict = Some(clause.to_owned());
+                return Ok(Some(Command::Insert(rows)));
+            }
         }
         let is_view = parser.names_materialized_view();
         let mut planner = self.planner.clone();
@@ -323,6 +338,8 @@ impl Session<'_> {
                     plan,
                     count: rows.len(),
                     is_declared,
+                    on_conflict: None,
+                    zone: self.planner.chosen_zone().unwrap_or(Zone::UTC),
                 }))
             }
             _ => None,

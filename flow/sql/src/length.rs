@@ -92,6 +92,14 @@ impl Length {
         })
     }
 
+    /// Returns a text as it is compared, which for a `char(n)` is without its trailing blanks.
+    pub fn compared(self, value: &Value) -> Value {
+        match value {
+            Value::String(text) if self.pads => Value::string(text.as_str().trim_end_matches(' ')),
+            other => other.clone(),
+        }
+    }
+
     /// Fails for a value that is too long. As in PostgreSQL, blanks beyond the length are dropped.
     pub fn fit(self, value: &Value, column: &str) -> Result<Value, String> {
         let Value::String(text) = value else {

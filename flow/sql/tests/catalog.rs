@@ -150,8 +150,8 @@ fn what_is_unsupported_is_named_and_no_mutation_of_it_panics() {
             "CHECK",
         ),
         (
-            "INSERT INTO t VALUES ( 1 ) ON CONFLICT DO NOTHING",
-            "ON CONFLICT",
+            "INSERT INTO t VALUES ( 1 ) ON DUPLICATE KEY UPDATE k = 1",
+            "ON DUPLICATE KEY",
         ),
         ("DROP VIEW a , b", "DROP of several tables"),
     ];

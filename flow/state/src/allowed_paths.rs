@@ -1,16 +1,48 @@
 //! Limits the local files that the jobs of a worker may use. Connectors check each path that a
 //! script, a catalog or a directory listing has supplied.
 
+use std::cell::Cell;
 use std::io::{Error, ErrorKind, Result};
 use std::path::{Component, Path, PathBuf};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 static RULES: OnceLock<Rules> = OnceLock::new();
+/// How many jobs with an [`Exemption`] are running.
+static EXEMPT_JOBS: AtomicUsize = AtomicUsize::new(0);
+
+thread_local! {
+    /// Whether this is the thread of another job, on which that opens its tables.
+    static IS_CONFINED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Lets a job that release 0.6.0 or earlier has deployed keep its files, until it is dropped. The
+/// threads that jobs share cannot tell for which one they work, so it covers those too.
+pub struct Exemption(());
+
+impl Exemption {
+    /// Begins a job on the current thread.
+    pub fn for_job(is_exempt: bool) -> Option<Self> {
+        IS_CONFINED.set(!is_exempt);
+        is_exempt.then(|| {
+            EXEMPT_JOBS.fetch_add(1, SeqCst);
+            Self(())
+        })
+    }
+}
+
+impl Drop for Exemption {
+    fn drop(&mut self) {
+        EXEMPT_JOBS.fetch_sub(1, SeqCst);
+    }
+}
 
 /// Which files jobs may use.
 pub struct Rules {
-    /// The directories that jobs may use. With `None`, they may use all.
-    pub directories: Option<Vec<PathBuf>>,
+    /// The directories that jobs may use.
+    pub directories: Vec<PathBuf>,
+    /// Whether an [`Exemption`] counts, because earlier releases would have allowed all files.
+    pub has_exemptions: bool,
     /// The files with the process's own credentials, which no job may use.
     pub credentials: Vec<PathBuf>,
 }
@@ -27,10 +59,10 @@ impl Rules {
     fn check(&self, path: &Path) -> Result<()> {
         let path = resolve(path)?;
         let contains = |other: &PathBuf| resolve(other).is_ok_and(|it| path.starts_with(it));
-        let allowed = self.directories.as_deref();
+        let is_exempt = self.has_exemptions && EXEMPT_JOBS.load(SeqCst) > 0 && !IS_CONFINED.get();
         let cause = if self.credentials.iter().any(contains) {
             "it holds credentials of the worker, which no job may use"
-        } else if allowed.is_none_or(|all| all.iter().any(contains)) {
+        } else if is_exempt || self.directories.iter().any(contains) {
             return Ok(());
         } else {
             "it is outside the directories that the worker allows with --allow-directory"
@@ -81,6 +113,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_exemption_ends_with_its_job_and_covers_no_other_job() {
+        let rules = Rules {
+            directories: Vec::new(),
+            has_exemptions: true,
+            credentials: vec!["/key".into()],
+        };
+        let allows = |path: &str| rules.check(Path::new(path)).is_ok();
+        let exemption = Exemption::for_job(true);
+        assert!(allows("/data") && !allows("/key"));
+        std::thread::scope(|scope| {
+            scope.spawn(|| assert!(Exemption::for_job(false).is_none() && !allows("/data")));
+        });
+        drop(exemption);
+        assert!(!allows("/data"));
+    }
+
+    #[test]
     fn links_and_parent_directories_do_not_lead_out() {
         let root = tempfile::tempdir().unwrap();
         let at = |name: &str| root.path().join(name);
@@ -93,7 +142,8 @@ mod tests {
         symlink(at("data/key"), at("data/alias")).unwrap();
         symlink(at("data"), at("mount")).unwrap();
         let rules = Rules {
-            directories: Some(vec![at("mount")]),
+            directories: vec![at("mount")],
+            has_exemptions: false,
             credentials: vec![at("mount/key")],
         };
 

@@ -44,7 +44,7 @@ const SUITES: &[Suite] = &[
     Suite {
         name: "hosted-postgres",
         is_basic: false,
-        tests: "connectors::pooler:: connectors::cdc_tables::failover::",
+        tests: "connectors::pooler:: connectors::cdc_tables::failover:: connectors::harmless::",
         sample: "connectors::pooler::",
         paths: "flow/connectors/database/ flow/cdc/",
     },

@@ -267,6 +267,11 @@ impl Meta {
         }
     }
 
+    /// Whether the file says where a sink starts.
+    pub fn names_start(&self) -> bool {
+        self.consumer.offset.start.is_some()
+    }
+
     /// The consumer group that shows a sink's lag.
     pub fn group(&self) -> Option<&str> {
         self.consumer.id.as_deref()

@@ -121,6 +121,17 @@ pub fn leftover(job: &str, is_used: impl Fn(&str) -> bool) -> Option<String> {
     })
 }
 
+/// Removes the [`leftover`] of a job that has declared a table with these options. Blocks.
+pub fn release(options: &Options, job: &str) -> Result<()> {
+    let name = options.get("connector").unwrap_or_default();
+    match connector_of(options) {
+        Ok(connector) if connector.leftover(name, job).is_some() => {
+            connector.release(&flow_state::secrets::resolve_all(options, Some(job))?, job)
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use flow_connector_api::table::declare;

@@ -187,6 +187,11 @@ pub trait TableConnector: Sync {
     fn leftover(&self, _name: &str, _job: &str) -> Option<String> {
         None
     }
+
+    /// Removes that [leftover](Self::leftover) for a table with these options. Blocks.
+    fn release(&self, _options: &Options, _job: &str) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// Describes a table by the first of the usual options that names its data.

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use async_trait::async_trait;
-use flow_connector_api::sink::{Batch, Deletions, Ownership, Sink, Writer};
+use flow_connector_api::sink::{Batch, ByKey, Deletions, Ownership, Sink, TableRows, Writer};
 use flow_connector_api::values::{Span, Text};
 use flow_connector_api::{Backoff, Context, Endpoint, Error, Record, Result};
 use flow_transforms::json;
@@ -22,17 +22,15 @@ pub struct Search {
     api_key: Option<Text>,
     aws_service: Option<String>,
     aws_region: Option<String>,
-    #[serde(default)]
-    id: Id,
+    id: Option<Id>,
     backoff_min: Option<Span>,
     backoff_max: Option<Span>,
 }
 
 /// What identifies a record's document.
-#[derive(Clone, Copy, Default, Deserialize)]
+#[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Id {
-    #[default]
     Offset,
     Key,
 }
@@ -40,6 +38,7 @@ enum Id {
 /// The writer that sends each batch as bulk requests.
 struct Documents<'a> {
     section: &'a Search,
+    id: Id,
     context: &'a Context,
     client: Client,
     actions: Actions,
@@ -82,6 +81,11 @@ impl Endpoint for Search {
 
 #[async_trait(?Send)]
 impl Sink for Search {
+    fn table_rows(&self) -> Option<TableRows> {
+        // A document for each offset is a log of the records.
+        (!matches!(self.id, Some(Id::Offset))).then_some(TableRows::Documents)
+    }
+
     async fn open<'a>(&'a self, context: &'a Context) -> Result<Box<dyn Writer + 'a>> {
         let resolve = |text| context.resolve(text);
         let hosts = self
@@ -93,23 +97,20 @@ impl Sink for Search {
         settings.username = self.username.as_ref().map(resolve).transpose()?;
         settings.password = self.password.as_ref().map(resolve).transpose()?;
         settings.login = self.login(self.api_key.as_ref().map(resolve).transpose()?)?;
-        settings.only_appends = matches!(self.id, Id::Offset);
+        let id = self.id.unwrap_or(Id::Offset);
+        settings.only_appends = matches!(id, Id::Offset);
         // The runtime retries too, and logs why.
         settings.retries = 3;
 
         Ok(Box::new(Documents {
             section: self,
+            id,
             context,
             client: Client::new(settings)?,
             actions: Actions::default(),
         }))
     }
 }
-
-/// A tombstone deletes the document of its key.
-struct ByKey;
-
-impl Deletions for ByKey {}
 
 /// Returns the document of a record, or `None` for a tombstone.
 fn document(record: &Record) -> Result<Option<Vec<u8>>, String> {
@@ -128,7 +129,7 @@ impl Documents<'_> {
         let groups = batch.records.chunk_by(|a, b| a.offset == b.offset);
         for (number, record) in groups.flat_map(|group| group.iter().enumerate()) {
             let document = document(record)?;
-            let id = match self.section.id {
+            let id = match self.id {
                 Id::Offset if document.is_none() => continue,
                 Id::Offset => {
                     let (topic, offset) =
@@ -152,15 +153,20 @@ impl Documents<'_> {
 
 #[async_trait(?Send)]
 impl Writer for Documents<'_> {
+    fn replace_by_key(&mut self) {
+        self.id = Id::Key;
+        self.client.expect_replacements();
+    }
+
     fn fence_with(&mut self, ownership: Rc<dyn Ownership>) {
         // The document of an offset is the same whoever writes it.
-        if matches!(self.section.id, Id::Key) {
+        if matches!(self.id, Id::Key) {
             self.client.fence_with(ownership);
         }
     }
 
     fn deletions(&self) -> Option<Box<dyn Deletions>> {
-        matches!(self.section.id, Id::Key).then(|| Box::new(ByKey) as _)
+        matches!(self.id, Id::Key).then(|| Box::new(ByKey) as _)
     }
 
     async fn write(&mut self, batch: Batch<'_>) -> Result<()> {

@@ -19,6 +19,7 @@ pub mod source_types;
 pub mod standard;
 mod string;
 mod variant;
+pub mod windows;
 
 use crate::call::Call;
 use crate::{Expr, Result};

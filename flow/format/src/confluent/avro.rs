@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use apache_avro::Schema;
 use apache_avro::schema::{Names, ResolvedSchema};
+use apache_avro::types::Value as Datum;
 use apache_avro::writer::datum::GenericDatumWriter;
 use flow_model::{DataType, Field, Kind, Need, Options, Row, Value};
 
 use super::avro_read::Resolution;
 use super::avro_write::to_datum;
-use super::avro_writer_schema::reduce;
+use super::avro_writer_schema::{escape, reduce};
 use super::{Binding, Framing, Registered, registry_option, setup_error};
 use crate::{Decode, Encode, RecordError, avro, debezium};
 
@@ -161,9 +162,10 @@ fn check_columns(schema: &Schema, fields: &[Field]) -> Result<(), String> {
     }
 }
 
-impl Decode for Arc<ConfluentAvro> {
-    fn decode(&self, record: &[u8], rows: &mut Vec<Row>) -> Result<(), RecordError> {
-        let (resolution, payload) = self.framing.open(record, |registered| {
+impl ConfluentAvro {
+    /// Returns how a record is read, and its bytes after the id of its schema.
+    fn open<'r>(&self, record: &'r [u8]) -> Result<(Arc<Resolution>, &'r [u8]), RecordError> {
+        self.framing.open(record, |registered| {
             let reader = self.own.as_ref().ok().map(|(_, parsed)| parsed);
             Ok(Resolution::new(
                 Parsed::of_writer(registered, false)?,
@@ -171,7 +173,73 @@ impl Decode for Arc<ConfluentAvro> {
                 reader,
                 &self.row_type,
             ))
-        })?;
+        })
+    }
+
+    /// See [`crate::Format::amend`]. The record keeps its schema. Returns `None` if `own` has all its fields.
+    pub(crate) fn amend(
+        &self,
+        earlier: &[u8],
+        own: &[u8],
+        row: &[Value],
+        changed: &[&str],
+    ) -> Result<Option<Vec<u8>>, RecordError> {
+        let (resolution, payload) = self.open(earlier)?;
+        let (prefix, writer) = (
+            &earlier[..earlier.len() - payload.len()],
+            &resolution.writer,
+        );
+        let (Schema::Record(record), DataType::Row(columns), false) =
+            (&writer.root, &self.row_type, own.starts_with(prefix))
+        else {
+            return Ok(None);
+        };
+        let column_of = |field: &str| columns.iter().position(|it| escape(&it.name) == field);
+        let rewrite = || {
+            let Datum::Record(mut members) = resolution.datum(payload).ok()? else {
+                return None;
+            };
+            for (field, (_, datum)) in record.fields.iter().zip(&mut members) {
+                if let Some(at) = column_of(&field.name)
+                    .filter(|at| changed.contains(&columns[*at].name.as_str()))
+                {
+                    *datum =
+                        to_datum(&row[at], &columns[at].data_type, &field.schema, writer).ok()?;
+                }
+            }
+            let mut bytes = prefix.to_vec();
+            let schemas = writer.references.iter().chain([&writer.root]).collect();
+            let encoder = GenericDatumWriter::builder(&writer.root)
+                .schemata(schemas)
+                .ok()?
+                .validate(false)
+                .build()
+                .ok()?;
+            encoder
+                .write_value_ref(&mut bytes, &Datum::Record(members))
+                .ok()?;
+            // The schema may lack a changed column, or have a narrower type for it.
+            (*resolution.read(&bytes[prefix.len()..]).ok()? == *row).then_some(bytes)
+        };
+        match (
+            rewrite(),
+            record
+                .fields
+                .iter()
+                .find(|it| column_of(&it.name).is_none()),
+        ) {
+            (None, Some(field)) => Err(RecordError::new(format!(
+                "its schema cannot hold the new values, and the table's would lose its field `{}`; add that column with ALTER TABLE",
+                field.name
+            ))),
+            (amended, _) => Ok(amended),
+        }
+    }
+}
+
+impl Decode for Arc<ConfluentAvro> {
+    fn decode(&self, record: &[u8], rows: &mut Vec<Row>) -> Result<(), RecordError> {
+        let (resolution, payload) = self.open(record)?;
         match &resolution.read(payload)?[..] {
             [before, after, op] if self.is_debezium => {
                 debezium::push_change(op.as_str(), [before, after], &[], rows)?

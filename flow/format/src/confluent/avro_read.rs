@@ -41,7 +41,7 @@ enum Origin {
 /// How the records of one writer's schema become rows.
 #[derive(Debug)]
 pub(super) struct Resolution {
-    writer: Parsed,
+    pub(super) writer: Parsed,
     /// The writer's schema with bytes in place of strings. Java reads a string that is not UTF-8,
     /// with replacements.
     raw_writer: Parsed,
@@ -91,6 +91,10 @@ impl Resolution {
     }
 
     pub(super) fn read(&self, payload: &[u8]) -> Result<Arc<[Value]>, RecordError> {
+        self.convert(self.datum(payload)?)
+    }
+
+    pub(super) fn datum(&self, payload: &[u8]) -> Result<Datum, RecordError> {
         let decode = |Parsed {
                           root, references, ..
                       }: &Parsed| {
@@ -98,12 +102,11 @@ impl Resolution {
                 .writer_schemata(references.iter().chain([root]).collect())
                 .and_then(|builder| builder.build()?.read_value(&mut &*payload))
         };
-        let datum = decode(&self.writer)
+        decode(&self.writer)
             .or_else(|_| decode(&self.raw_writer))
             .map_err(|cause| {
                 RecordError::new(format!("the record does not match its schema: {cause}"))
-            })?;
-        self.convert(datum)
+            })
     }
 
     /// The values of a record that was decoded with the writer's schema.

@@ -102,7 +102,7 @@ fn placeholders(sql: &str) -> impl Iterator<Item = (usize, Range<usize>)> {
         })
 }
 
-fn literal(array: &dyn Array, row: usize) -> Result<String> {
+pub(crate) fn literal(array: &dyn Array, row: usize) -> Result<String> {
     let Some(text) = text(array, row)? else {
         return Ok("NULL".to_owned());
     };

@@ -40,6 +40,7 @@ use crate::error::code;
 use crate::server::HANDSHAKE_TIMEOUT;
 use crate::syntax::REQUEST_BYTES_MAX;
 use crate::{Access, Account, Engine, Error};
+pub(crate) use interpreted::literal;
 use session::Session;
 use startup::Startup;
 

@@ -7,7 +7,7 @@ use flow_plan::{Column, Position, Table};
 use flow_sql::{Access, DEFAULT_SCHEMA, KEY_COLUMN, TYPED_SCHEMA};
 
 use super::json_shape::JsonShape;
-use super::topic::{DELAY_SECONDS, TIMESTAMP, metadata_columns, record_options};
+use super::topic::{metadata_columns, record_options};
 use super::{TOPICS_SCHEMA, pinned};
 
 /// Returns the declaration of a topic that has these records. A field that is named like the key or
@@ -34,15 +34,13 @@ pub fn topic(name: &str, records: impl Iterator<Item = serde_json::Value>) -> St
         options,
         position: Position::default(),
     };
-    flow_sql::declaration(
-        &table,
-        Some(flow_sql::watermark_clause(TIMESTAMP, DELAY_SECONDS)),
-    )
+    flow_sql::declaration(&table, None)
 }
 
 /// Returns what a new job would store in a cluster that has these declarations, by name.
 pub fn definitions(tables: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut definitions = BTreeMap::from([(pinned::RULES.to_owned(), pinned::EXACT.to_owned())]);
+    definitions.insert(pinned::ONE_MEANING.to_owned(), String::new());
     for (name, text) in tables {
         for schema in [
             None,

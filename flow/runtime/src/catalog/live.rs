@@ -35,11 +35,20 @@ pub(crate) enum Sampling<'a> {
     Again(Option<&'a BadRecord>),
 }
 
+/// What the name of a topic means without a schema.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Meaning {
+    /// Its current rows, if it has changes or is compacted.
+    Rows,
+    /// Its records, with a watermark, as for a job of release 0.6.0 or earlier.
+    Earlier,
+}
+
 /// A table as it is now.
 pub(crate) struct Current {
     pub(crate) table: Table,
     pub(crate) source_types: BTreeMap<String, String>,
-    /// The `WATERMARK FOR` clause, unless each record is a row and has its timestamp as the event time.
+    /// The `WATERMARK FOR` clause.
     pub(crate) watermark: Option<String>,
     /// Whether its writer has named its types. Otherwise they are inferred from records or schemas.
     pub(crate) is_declared: bool,
@@ -63,13 +72,7 @@ impl Current {
                     .set(format!("{SOURCE_TYPE}{}", column.name), text);
             }
         }
-        match table.options.get(flow_sql::ROW_PER_RECORD) {
-            Some(_) => flow_sql::declaration(
-                &table,
-                Some(flow_sql::watermark_clause(TIMESTAMP, DELAY_SECONDS)),
-            ),
-            None => flow_sql::declaration(&table, self.watermark.clone()),
-        }
+        flow_sql::declaration(&table, self.watermark.clone())
     }
 }
 
@@ -155,6 +158,7 @@ impl LiveCatalog {
         name: &str,
         access: Access,
         sampling: Sampling<'_>,
+        meaning: Meaning,
     ) -> Result<Option<Found>> {
         let rights = self.rights.as_deref();
         let is_job = |schema| tables.iter().any(|it| it.job == schema && it.name == name);
@@ -197,7 +201,7 @@ impl LiveCatalog {
                 Err(format!("it holds the results of job '{}'", owned.job).into())
             }
             _ if is_topic => Ok(self
-                .topic(client, (schema, name), access, sampling)?
+                .topic(client, (schema, name), access, sampling, meaning)?
                 .map(Found::Table)),
             _ => Ok(None),
         }
@@ -209,13 +213,14 @@ impl LiveCatalog {
         schema: Option<&str>,
         name: &str,
         access: Access,
+        meaning: Meaning,
         inspect: impl FnOnce(&mut Current),
     ) -> Result<Option<String>, LookupError> {
         let listing = self.list().map_err(|cause| {
             let message = format!("table `{name}`: it is not declared, and the cluster's topics cannot be listed: {cause}");
             LookupError(Some(Obstacle::Unreachable), message)
         })?;
-        let found = self.find(listing, schema, name, access, Sampling::First);
+        let found = self.find(listing, schema, name, access, Sampling::First, meaning);
         let found = found.map_err(|cause| {
             let obstacle = matches!(cause, Error::Denied(_)).then_some(Obstacle::Denied);
             LookupError(obstacle, format!("table `{name}`: {cause}"))
@@ -259,6 +264,7 @@ impl LiveCatalog {
         (schema, name): (Option<&str>, &str),
         access: Access,
         sampling: Sampling<'_>,
+        meaning: Meaning,
     ) -> Result<Option<Current>> {
         let (records, sample) = (Records::new(Arc::clone(client), 0), Mutex::default());
         let count = match sampling {
@@ -272,30 +278,27 @@ impl LiveCatalog {
         let schemas = self.rights.as_deref().map(Rights::schemas);
         let infer = || TopicDefinition::infer(name, &sample, &self.cluster, schemas.as_ref());
         let definition = tokio::task::block_in_place(infer)?;
-        if let Some(why) = definition.ambiguity.as_ref().filter(|_| schema.is_none()) {
-            return Err(why.clone().into());
+        if let Some(why) = definition.ambiguity.filter(|_| schema.is_none()) {
+            return Err(why.into());
+        } else if let Some(why) = definition.unwritable.filter(|_| access == Access::Write) {
+            return Err(format!("declare a table to insert into this topic: {why}").into());
         }
-        match definition.unwritable.filter(|_| access == Access::Write) {
-            Some(why) => Err(format!("declare a table to insert into this topic: {why}").into()),
-            None if schema == Some(TYPED_SCHEMA) => Ok(definition.typed.map(|table| Current {
-                table,
-                source_types: definition.source_types,
-                watermark: None,
-                is_declared: lock(&sample).newest.is_captured(),
-                untyped: definition
-                    .untyped_in_rows
-                    .into_iter()
-                    .map(|it| it.name)
-                    .collect(),
-            })),
-            None => Ok(Some(Current {
-                table: definition.table,
-                source_types: BTreeMap::new(),
-                watermark: None,
-                is_declared: false,
-                untyped: definition.untyped.into_iter().map(|it| it.name).collect(),
-            })),
-        }
+        let means_rows = schema.is_none() && access == Access::Read && meaning == Meaning::Rows;
+        let is_typed = schema == Some(TYPED_SCHEMA) || (means_rows && definition.typed.is_some());
+        let (table, source_types, untyped) = match definition.typed {
+            Some(typed) if is_typed => (typed, definition.source_types, definition.untyped_in_rows),
+            None if is_typed => return Ok(None),
+            _ => (definition.table, BTreeMap::new(), definition.untyped),
+        };
+        let has_watermark =
+            meaning == Meaning::Earlier && table.options.get(flow_sql::ROW_PER_RECORD).is_some();
+        Ok(Some(Current {
+            table: definition.latest.filter(|_| means_rows).unwrap_or(table),
+            source_types,
+            watermark: has_watermark.then(|| flow_sql::watermark_clause(TIMESTAMP, DELAY_SECONDS)),
+            is_declared: is_typed && lock(&sample).newest.is_captured(),
+            untyped: untyped.into_iter().map(|it| it.name).collect(),
+        }))
     }
 }
 
@@ -314,7 +317,7 @@ impl Catalog for LiveCatalog {
         name: &str,
         access: Access,
     ) -> Result<Option<String>, LookupError> {
-        self.declaration(schema, name, access, |table| {
+        self.declaration(schema, name, access, Meaning::Rows, |table| {
             if let Some(fields) = table.untyped_fields() {
                 table.table.options.set(flow_sql::UNTYPED_FIELDS, fields);
             }

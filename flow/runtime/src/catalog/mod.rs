@@ -1,6 +1,7 @@
 //! The tables of a cluster: its topics, and those that its jobs publish. Queries and jobs get their
 //! definitions from here.
 
+pub(crate) mod contents;
 pub mod created;
 mod dialect;
 pub mod fixtures;
@@ -31,7 +32,7 @@ use thalweg_client::Client;
 pub use dialect::{dialect, set_dialect};
 pub use iceberg::iceberg_declaration;
 pub use live::LiveCatalog;
-pub(crate) use live::{Current, Found, Sampling};
+pub(crate) use live::{Current, Found, Meaning, Sampling};
 pub(crate) use outputs::Outputs;
 pub(crate) use pinned::PinnedCatalog;
 

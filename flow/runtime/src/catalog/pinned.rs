@@ -5,15 +5,17 @@ use std::sync::{Arc, Mutex};
 
 use flow_connect::tables::location_of;
 use flow_model::{Options, SOURCE_TYPE, SourceType};
-use flow_sql::{Access, Catalog, LookupError, TYPED_SCHEMA, UNTYPED_FIELDS};
+use flow_sql::{Access, Catalog, LookupError, ROW_PER_RECORD, TYPED_SCHEMA, UNTYPED_FIELDS};
 
-use super::{Current, LiveCatalog, iceberg_declaration, lock};
+use super::{Current, LiveCatalog, Meaning, iceberg_declaration, lock};
 use crate::state::manifest::Definitions;
 
 const REGISTRY: &str = "registry";
 /// The question that the jobs of release 0.5.0 and earlier have not asked.
 pub(super) const RULES: &str = "rules";
 pub(super) const EXACT: &str = "exact";
+/// The entry that the jobs of release 0.6.0 and earlier lack. See [`Catalog::has_earlier_meanings`].
+pub(super) const ONE_MEANING: &str = "one meaning";
 const PADDING: &str = "padding";
 /// Before a topic and its question, the entry with [`UNTYPED_FIELDS`]. Release 0.5.0 would refuse it as an option.
 const UNTYPED: &str = "untyped ";
@@ -74,7 +76,28 @@ impl PinnedCatalog {
     /// Returns the definitions with which a job gets the current tables, and keeps its rules.
     pub(crate) fn rules_of(stored: &Definitions) -> Definitions {
         let rules = stored.get(RULES).cloned().unwrap_or_default();
-        Definitions::from_iter((!stored.is_empty()).then(|| (RULES.to_owned(), rules)))
+        let meaning = stored.get_key_value(ONE_MEANING);
+        let meaning = meaning.map(|(key, value)| (key.clone(), value.clone()));
+        let rules = (!stored.is_empty()).then(|| (RULES.to_owned(), rules));
+        rules.into_iter().chain(meaning).collect()
+    }
+
+    /// Returns the definitions for a new query of a job. Those of release 0.6.0 lose their topics,
+    /// whose names and watermarks would give that query the meaning which it had then.
+    pub(crate) fn for_new_query(mut stored: Definitions) -> Definitions {
+        if stored.get(RULES).is_some_and(|it| it == EXACT) && !stored.contains_key(ONE_MEANING) {
+            stored.retain(|key, text| !key.starts_with(UNTYPED) && !text.contains(ROW_PER_RECORD));
+            stored.insert(ONE_MEANING.to_owned(), String::new());
+        }
+        stored
+    }
+
+    /// What the names of topics mean to the job.
+    pub(crate) fn meaning(&self) -> Meaning {
+        match self.stored.is_empty() || self.stored.contains_key(ONE_MEANING) {
+            true => Meaning::Rows,
+            false => Meaning::Earlier,
+        }
     }
 
     /// Returns the entry that tells a job of release 0.5.0 which columns of a table are `char(n)`,
@@ -94,7 +117,11 @@ impl PinnedCatalog {
 
     /// The answers that it has given.
     pub(crate) fn used(&self) -> Definitions {
-        lock(&self.used).clone()
+        let mut used = lock(&self.used).clone();
+        if !used.is_empty() && self.meaning() == Meaning::Rows {
+            used.insert(ONE_MEANING.to_owned(), String::new());
+        }
+        used
     }
 
     pub(crate) fn lacks_cluster(&self) -> bool {
@@ -141,6 +168,10 @@ impl Catalog for PinnedCatalog {
         super::dialect()
     }
 
+    fn has_earlier_meanings(&self) -> bool {
+        self.meaning() == Meaning::Earlier
+    }
+
     fn has_exact_rules(&self) -> bool {
         if self.stored.is_empty() && self.live.is_none() {
             *lock(&self.lacks_rules) = true;
@@ -159,10 +190,11 @@ impl Catalog for PinnedCatalog {
         access: Access,
     ) -> Result<Option<String>, LookupError> {
         let question = question(schema, name, access);
-        // A job that was planned for the records of a topic keeps that meaning.
+        // A job of an earlier release that was planned for the records of a topic keeps that meaning.
         let is_of_table =
             |it: &String| it.starts_with("read ") && it.ends_with(&format!("/{name}"));
         if schema == Some(TYPED_SCHEMA)
+            && self.has_earlier_meanings()
             && !self.stored.contains_key(&question)
             && self.stored.keys().any(is_of_table)
         {
@@ -175,7 +207,7 @@ impl Catalog for PinnedCatalog {
         let note = |table: &mut Current| {
             lock(&self.used).extend(table.untyped_fields().map(|it| (key.clone(), it)));
         };
-        let ask = |live: &LiveCatalog| live.declaration(schema, name, access, note);
+        let ask = |live: &LiveCatalog| live.declaration(schema, name, access, self.meaning(), note);
         let mut answer = self.answer(question, ask)?;
         if let (Some(text), Some((key, options))) = (&mut answer, padding)
             && text.ends_with(')')

@@ -16,7 +16,7 @@ pub use super::json_shape::UntypedField;
 use super::json_shape::{JsonShape, as_columns};
 use super::lock;
 use super::records::{Extent, Records};
-use super::stored::{self, TableStates};
+use super::stored::TableStates;
 use super::typed::Newest;
 
 const PARTITIONS_MAX: usize = 8;
@@ -114,6 +114,8 @@ pub struct Sample {
     pub(super) values: Framing,
     /// Whether the records are the changes of a job's table.
     pub(super) has_changes: bool,
+    /// Whether the topic's policy keeps only the last record of each key.
+    pub(super) is_compacted: bool,
     /// The topic as it was when it was last sampled.
     extent: Option<Extent>,
 }
@@ -151,12 +153,14 @@ impl Sample {
         {
             lock(sample).learn(&chunk)?;
         }
-        let described = match stored {
-            Some(stored) => stored.captured(topic),
-            None => stored::captured(&records.client, topic).await?,
+        let stored = match stored {
+            Some(stored) => stored,
+            None => &TableStates::read(&records.client, topic).await?,
         };
+        let is_compacted = stored.is_compacted(&records.client, topic).await?;
         let mut sample = lock(sample);
-        (sample.extent, sample.newest.described) = (Some(extent), described);
+        (sample.extent, sample.newest.described) = (Some(extent), stored.captured(topic));
+        sample.is_compacted = is_compacted;
         Ok(())
     }
 
@@ -214,7 +218,7 @@ impl Sample {
     /// Returns the fields of the values that are JSON objects.
     pub fn json_fields(&self) -> Vec<Field> {
         match self.shape.fields() {
-            // By these, the planner knows that the name of an empty captured topic can mean its rows.
+            // An empty captured topic already has the columns of its events.
             none if none.is_empty() && self.newest.described.is_some() => ["before", "after", "op"]
                 .map(|it| Field::new(it, flow_model::DataType::String))
                 .into(),

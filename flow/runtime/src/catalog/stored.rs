@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use flow_connector_api::source_host::CapturedTable;
+use flow_kafka::reconcile::CleanupPolicy;
 use flow_kafka::table as kafka;
 use flow_state::names::pool;
 use flow_state::{Result, clock};
 use serde::{Deserialize, Serialize};
 use thalweg_client::Client;
-use thalweg_client::tables::{DEFINITION, STATE};
+use thalweg_client::tables::{COMPACTED, DEFINITION, STATE};
 
 use crate::state::tables::{PublishedTable, PublishedTables};
 
@@ -253,6 +254,8 @@ pub struct TableStates {
     pub states: BTreeMap<String, State>,
     /// The text of its definition.
     pub definition: Option<String>,
+    /// Whether they have said that its topic is compacted.
+    is_compacted: bool,
 }
 
 impl TableStates {
@@ -260,12 +263,22 @@ impl TableStates {
     pub async fn read(client: &Client, topic: &str) -> Result<Self> {
         let mut all = client.table_entries(Some(topic)).await?;
         let definition = all.get_mut(topic).and_then(|it| it.remove(DEFINITION));
+        let is_compacted = all.get(topic).is_some_and(|it| it.contains_key(COMPACTED));
         let states = all
             .into_iter()
             .filter_map(|(topic, entries)| Some((topic, state_of(&entries)?)));
         Ok(Self {
             states: states.collect(),
             definition,
+            is_compacted,
+        })
+    }
+
+    /// Whether the topic is compacted. Apache Kafka tells that only to those who may describe its configs.
+    pub(crate) async fn is_compacted(&self, client: &Client, topic: &str) -> Result<bool> {
+        Ok(match client.stores_tables().await? {
+            true => self.is_compacted,
+            false => CleanupPolicy::read(client, topic).await?.is_compacted == Some(true),
         })
     }
 

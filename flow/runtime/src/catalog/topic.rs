@@ -10,7 +10,7 @@ use flow_format::{
 use flow_kafka::table::registry::{self, SchemaRegistry};
 use flow_model::{DataType, Field, Need, Options};
 use flow_plan::{Column, Position, Table};
-use flow_sql::{KEY_COLUMN, ROW_PER_RECORD};
+use flow_sql::{DERIVED_KEY, KEY_COLUMN, ROW_PER_RECORD, TYPED_SCHEMA};
 use flow_state::Result;
 use flow_state::cluster::ClusterConfig;
 
@@ -24,8 +24,8 @@ pub const TIMESTAMP: &str = "_timestamp";
 pub const PARTITION: &str = "_partition";
 /// The column with a record's offset.
 pub const OFFSET: &str = "_offset";
-/// How far the timestamps of a partition's records may be out of order, and how long it may be
-/// silent before windows close without it.
+/// How long a partition may be silent before a watermark goes on without it. In the jobs of earlier
+/// releases, it is also the delay of each topic's watermark.
 pub(super) const DELAY_SECONDS: u32 = 5;
 /// The column of a value whose schema is not a record.
 const BARE_VALUE: &str = "value";
@@ -37,6 +37,8 @@ pub struct TopicDefinition {
     pub table: Table,
     /// The table of the rows inside the records, if those are Debezium's or Kafka Connect's.
     pub typed: Option<Table>,
+    /// The table of the last record of each key, if the topic is compacted and has no change events.
+    pub latest: Option<Table>,
     /// The database's type of each text column of `typed` that does not compare as text.
     pub source_types: BTreeMap<String, String>,
     /// The number of its first columns that come from the value.
@@ -79,6 +81,20 @@ pub(super) fn record_options(topic: &str) -> Options {
     options.set("key.fields", KEY_COLUMN);
     options.set("value.fields-include", "EXCEPT_KEY");
     options
+}
+
+/// Returns the table that has only the last row of each key, of one that has a row for each record.
+fn latest_records(records: &Table) -> Table {
+    let mut table = records.clone();
+    table
+        .primary_key
+        .extend(records.columns.iter().position(|it| it.name == KEY_COLUMN));
+    let options = records.options.iter();
+    table.options = options.filter(|(key, _)| *key != "key.fields").collect();
+    table.options.set("connector", "upsert-kafka");
+    // Records from before the topic was compacted may have no key.
+    table.options.set(DERIVED_KEY, "true");
+    table
 }
 
 fn fields_of(data_type: &DataType) -> Vec<Field> {
@@ -185,6 +201,16 @@ impl TopicDefinition {
                 .then_some(UntypedField { name, path })
         };
         let untyped_in_rows = untyped.iter().filter_map(in_rows).collect();
+        let latest = Some(typed.as_ref().unwrap_or(&table))
+            .filter(|it| it.options.get(ROW_PER_RECORD).is_some() && lock(sample).is_compacted)
+            .map(latest_records);
+        let described = lock(sample).newest.described.clone();
+        let of_parent = described.filter(|it| it.0.has_children).map(|_| {
+            format!(
+                "topic '{topic}' lacks the rows of the tables that inherit from its table; {TYPED_SCHEMA}.\"{topic}\" reads the \
+                 table as ONLY does, and UNION ALL adds the topics of its children"
+            )
+        });
         let ambiguity = lock(sample).has_changes.then(|| {
             format!(
                 "topic '{topic}' holds the changes of a table, but the brokers do not have its definition; without that, you need \
@@ -194,12 +220,13 @@ impl TopicDefinition {
         Ok(Self {
             table,
             typed,
+            latest,
             source_types,
             value_width,
             is_sampled: value.is_none(),
             untyped_in_rows,
             untyped,
-            ambiguity,
+            ambiguity: ambiguity.or(of_parent),
             unwritable,
         })
     }

@@ -23,6 +23,7 @@ use thalweg_smartmodule_host::{
 use thalweg_wire::messages::DescribeSmartModulesRequest;
 
 use super::schemas::StepSchemas;
+use super::table_rows::Conversion;
 use super::{Claim, Runtime};
 use crate::job::cache_directory;
 
@@ -37,8 +38,13 @@ enum Step {
     Regex(Transform, Session),
 }
 
-/// The transforms, each with its name.
-pub(super) struct Chain(Vec<(String, Step)>);
+/// What happens to each record on its way.
+pub(super) struct Chain {
+    /// The transforms, each with its name.
+    steps: Vec<(String, Step)>,
+    /// Only a sink without transforms has one.
+    pub(super) conversion: Option<Conversion>,
+}
 
 /// The stored SmartModule that `uses` names: in full, without its version, or also without its
 /// group.
@@ -264,7 +270,10 @@ impl Chain {
             }
             steps.push((name, step));
         }
-        Ok(Self(steps))
+        Ok(Self {
+            steps,
+            conversion: None,
+        })
     }
 }
 
@@ -274,8 +283,11 @@ impl Transforms for Chain {
         record: &Record,
         count: &mut CountStep<'_>,
     ) -> Result<Result<Vec<Record>, String>> {
+        if let Some(conversion) = &mut self.conversion {
+            return conversion.apply(record);
+        }
         let mut records = Cow::Borrowed(std::slice::from_ref(record));
-        for (index, (name, step)) in self.0.iter_mut().enumerate() {
+        for (index, (name, step)) in self.steps.iter_mut().enumerate() {
             let mut next = Vec::with_capacity(1);
             for record in records.iter() {
                 let (started, before) = (clock::now(), next.len());

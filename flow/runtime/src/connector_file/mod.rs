@@ -12,17 +12,18 @@ mod sink;
 mod source;
 mod source_host;
 mod table_host;
+mod table_rows;
 mod written_keys;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flow_connect::{Connector, Direction, ErrorPolicy, iceberg};
+use flow_connect::{Connector, Direction, ErrorPolicy};
 use flow_connector_api::source::Positions;
 use flow_connector_api::table_job::{Interruption, TICK};
 use flow_connector_api::{Context, Record, Secrets};
-use flow_kafka::client::{Start, TopicWriter, WriterOptions};
+use flow_kafka::client::{TopicWriter, WriterOptions};
 use flow_kafka::reconcile::SUSPECTED_LOSS;
 use flow_state::epoch::{Epoch, Route};
 use flow_state::names::client_id;
@@ -31,6 +32,7 @@ use serde_json::Value;
 use thalweg_client::{Batch, Client, TopicPartition};
 use tokio::time::sleep;
 
+use crate::catalog::contents::Contents;
 use crate::job::{ConnectorJob, Control, Environment, Job, Phase, SourceStatus};
 use crate::state::changelog::{self, Changelog};
 use graph::Graph;
@@ -41,6 +43,10 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const SKIPS_LOGGED: u64 = 100;
 /// Errors can quote values.
 const CAUSE_BYTES_MAX: usize = 1000;
+
+/// The position of a sink that copies the table in its topic. One of release 0.6.0 or earlier lacks it,
+/// and goes on with the records as they are, because its destination holds those.
+const HOLDS_TABLE: &str = "holds table";
 
 /// A job that this process has taken over.
 pub(crate) struct Claim {
@@ -64,6 +70,8 @@ struct Runtime<'a> {
     /// The connector's positions as of the next commit.
     positions: Positions,
     changed: BTreeSet<String>,
+    /// What the topic of a sink held when that was opened.
+    contents: Contents,
     /// When the transaction began, if one is left open.
     opened_at: Option<Instant>,
     /// Whether the local store has state that is not committed.
@@ -132,6 +140,7 @@ pub(crate) async fn run(
         checkpoints,
         positions,
         changed: BTreeSet::new(),
+        contents: Contents::Records,
         opened_at: None,
         is_store_ahead: false,
         dead_letters,
@@ -185,14 +194,7 @@ impl Runtime<'_> {
             let result = match &file.direction {
                 Direction::Source(source) => source::run(self, &**source).await,
                 Direction::Sink(sink) => sink::run(self, &**sink).await,
-                Direction::Table(section) => {
-                    let (context, options) = (
-                        self.context,
-                        file.meta.reader_options(Start::FromBeginning(0)),
-                    );
-                    let written = Box::pin(iceberg::write_topic(self, context, section, options));
-                    written.await.map(|()| Phase::Stopped)
-                }
+                Direction::Table(section) => Box::pin(table_host::run(self, section)).await,
             };
             let (cause, pause_min) = match result {
                 Ok(phase) => return Ok(phase),
@@ -234,6 +236,23 @@ impl Runtime<'_> {
                 return Err(Error::Fenced);
             }
         }
+    }
+
+    async fn read_contents(&self) -> Result<Contents> {
+        Contents::of(
+            &self.claim.client,
+            &self.environment.cluster,
+            &self.context.topic,
+        )
+        .await
+    }
+
+    /// Whether a sink copies the table in its topic. Its first start decides that.
+    fn holds_table(&mut self) -> bool {
+        if self.positions.is_empty() {
+            self.set_position(HOLDS_TABLE.to_owned(), Some(true.into()));
+        }
+        self.positions.contains_key(HOLDS_TABLE)
     }
 
     fn set_phase(&self, phase: Phase) {
@@ -292,10 +311,14 @@ impl Runtime<'_> {
     /// The error with which a bad record stops the connector.
     fn stop_at(&self, origin: &str, record: &Record, cause: &str) -> flow_connector_api::Error {
         let (origin, cause) = self.describe(origin, record, cause);
-        format!(
-            "{origin}: {cause}; `meta.dead-letter-topic` or `meta.on-error: skip` would continue"
-        )
-        .into()
+        let remedy = match self.contents {
+            Contents::Records => "`meta.dead-letter-topic` or `meta.on-error: skip` would continue",
+            // Without that row, the copy would differ from its table.
+            Contents::Rows(_) | Contents::Captured { .. } => {
+                "change the destination so that it takes this row of the table, and start the connector again"
+            }
+        };
+        format!("{origin}: {cause}; {remedy}").into()
     }
 
     fn describe(&self, origin: &str, record: &Record, cause: &str) -> (String, String) {

@@ -45,7 +45,7 @@ pub(super) fn transformed(
     event: &Record,
 ) -> Result<Vec<Record>, Error> {
     let mut outputs = chain.apply(event, &mut |_, _, _| {})?.unwrap_or_default();
-    outputs.retain(|it| format.is_deletion(it));
+    outputs.retain(|it| chain.conversion.is_some() || format.is_deletion(it));
     Ok(outputs)
 }
 

@@ -5,11 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use flow_connect::ErrorPolicy;
-use flow_connector_api::sink::{Batch, Batching, Sink, Writer};
+use flow_connector_api::sink::{Batch, Batching, ByKey, Sink, TableRows, Writer};
 use flow_connector_api::source::position;
 use flow_connector_api::table_job::{Interruption, TICK, Transforms};
 use flow_connector_api::{Error, Record};
-use flow_kafka::client::{Polled, TOPIC_ID, TopicReader, epoch_position};
+use flow_kafka::client::{Polled, Start, TOPIC_ID, TopicReader, epoch_position};
 use flow_state::epoch::Epoch;
 use thalweg_client::{LeaderEpochs, TopicPartition};
 use tokio::time::{Instant, timeout};
@@ -19,6 +19,8 @@ use super::chain::Chain;
 use super::deletions::DeletionWatch;
 use super::order::{Order, Pending};
 use super::repair::Repair;
+use super::table_rows::Conversion;
+use crate::catalog::contents::{self, Contents};
 use crate::job::Phase;
 use crate::state::owner::Owner;
 
@@ -31,6 +33,8 @@ struct Pump<'a, 'b> {
     writer: Box<dyn Writer + 'a>,
     batching: Batching,
     chain: Chain,
+    /// Set if the topic's stored definition decides how its records are converted.
+    form: Option<TableRows>,
     deletions: Option<DeletionWatch>,
     /// From the first change of a row on, if the sink reads several partitions.
     order: Option<Order>,
@@ -47,9 +51,18 @@ pub(super) async fn run<'a>(
     sink: &'a dyn Sink,
 ) -> Result<Phase, Interruption> {
     let (file, context, client) = (runtime.file, runtime.context, runtime.claim.client.clone());
-    let options = file
-        .meta
-        .reader_options(flow_kafka::client::Start::FromEnd(0));
+    let is_new = runtime.positions.is_empty();
+    runtime.contents = runtime.read_contents().await?;
+    // A copy of a table needs all its rows. Fluvio's sinks start at the end of a plain topic.
+    let is_table = runtime.contents != Contents::Records
+        || (is_new
+            && !file.meta.names_start()
+            && contents::has_changes(&client, &runtime.environment.cluster, &context.topic)
+                .await?);
+    let options = file.meta.reader_options(match is_table {
+        true => Start::FromBeginning(0),
+        false => Start::FromEnd(0),
+    });
     let mut reader = TopicReader::open(
         &client,
         &context.topic,
@@ -58,8 +71,10 @@ pub(super) async fn run<'a>(
         Default::default(),
     )
     .await?;
-    let is_new = runtime.positions.is_empty();
-    if is_new && options.start == flow_kafka::client::Start::FromEnd(0) {
+    let form = sink
+        .table_rows()
+        .filter(|_| runtime.holds_table() && file.transforms.is_empty());
+    if is_new && options.start == Start::FromEnd(0) {
         context.log("starts at the end of its topic; `meta.consumer.offset.start: beginning` would read earlier records too");
     }
     // The start is fixed before the sink is reached, which may take long.
@@ -69,7 +84,15 @@ pub(super) async fn run<'a>(
     }
     runtime.commit(Vec::new(), Epoch::default()).await?;
 
+    let conversion = form
+        .map(|it| Conversion::new(&runtime.contents, it))
+        .transpose()?
+        .flatten();
     let (mut writer, mut offsets) = (sink.open(context).await?, reader.starts.clone());
+    let has_key = conversion.as_ref().map(Conversion::has_key);
+    if has_key == Some(true) {
+        writer.replace_by_key();
+    }
     writer.fence_with(Rc::new(Owner::new(
         client,
         &context.name,
@@ -81,18 +104,26 @@ pub(super) async fn run<'a>(
     }
     let epochs = offsets.keys().map(|at| (*at, reader.stored_epochs(*at)));
     let mut deletions = None;
-    if let Some(format) = writer.deletions() {
+    // The watch sees the records before they are converted.
+    let format = match has_key {
+        Some(has_key) => has_key.then(|| Box::new(ByKey) as _),
+        None => writer.deletions(),
+    };
+    if let Some(format) = format {
         let watch = DeletionWatch::new(runtime, format, [&reader.starts, &offsets], is_new);
         deletions.insert(watch.await?).checkpoint(runtime, &offsets);
     }
     for (partition, offset) in &offsets {
         runtime.set_position(partition.to_string(), Some((*offset).into()));
     }
+    let mut chain = Chain::load(runtime, &runtime.positions).await?;
+    chain.conversion = conversion;
     let mut pump = Pump {
+        form,
         deletions,
         order: None,
         epochs: epochs.collect(),
-        chain: Chain::load(runtime, &runtime.positions).await?,
+        chain,
         runtime,
         writer,
         batching: sink.batching(),
@@ -190,6 +221,24 @@ impl Pump<'_, '_> {
         pending: &mut Pending,
         reader: &TopicReader,
     ) -> Result<bool, Interruption> {
+        // The records may have a column that the table has got since the sink was opened.
+        if let Some(form) = self.form {
+            let (client, topic) = (&self.runtime.claim.client, &self.runtime.context.topic);
+            if matches!(self.runtime.contents, Contents::Rows(_))
+                && contents::is_starting(client, topic).await?
+            {
+                let cause = "the job that writes its topic is starting".to_owned();
+                return Err(Error::Unavailable(cause).into());
+            }
+            let now = self.runtime.read_contents().await?;
+            let has_rows = [&now, &self.runtime.contents]
+                .iter()
+                .any(|it| matches!(it, Contents::Rows(_)));
+            if now != self.runtime.contents && (has_rows || form == TableRows::Documents) {
+                let cause = "the table in its topic has a new definition".to_owned();
+                return Err(Error::Unavailable(cause).into());
+            }
+        }
         // After a crash, a sink resumes at the offset in its destination, which is ahead of the
         // checkpoint. So new leader epochs, doubts and keys are committed before their records.
         let (mut has_changed, mut keys, mut deleted) = (false, Epoch::default(), Vec::new());

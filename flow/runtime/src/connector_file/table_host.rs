@@ -5,11 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use flow_connect::ErrorPolicy;
+use flow_connect::{ErrorPolicy, iceberg};
 use flow_connector_api::source::Positions;
 use flow_connector_api::table::TableStatus;
-use flow_connector_api::table_job::{TableJob, Transforms};
+use flow_connector_api::table_job::{Interruption, TableJob, Transforms};
+use flow_connector_api::table_sink::{RecordFormat, StoredTable, TableSink};
 use flow_connector_api::{Error, Record, Result};
+use flow_kafka::client::Start;
+use flow_plan::Column;
 use flow_state::cluster::ClusterConfig;
 use flow_state::epoch::Epoch;
 use serde_json::Value;
@@ -17,6 +20,52 @@ use thalweg_client::Client;
 
 use super::Runtime;
 use super::chain::Chain;
+use super::table_rows::has_key;
+use crate::catalog::contents::{self, Contents};
+use crate::job::Phase;
+
+/// Runs the connector, with what the stored definition of its topic adds to its section.
+pub(super) async fn run(
+    runtime: &mut Runtime<'_>,
+    section: &TableSink,
+) -> Result<Phase, Interruption> {
+    let (context, mut section) = (runtime.context, section.clone());
+    runtime.contents = runtime.read_contents().await?;
+    let has_rows = section.format != RecordFormat::Raw && !section.format.is_debezium();
+    if runtime.holds_table() && has_rows {
+        match &runtime.contents {
+            Contents::Rows(table) => {
+                if section.key.is_none() && has_key(table)? {
+                    let names = table
+                        .primary_key
+                        .iter()
+                        .map(|at| table.columns[*at].name.clone());
+                    section.key = Some(names.collect());
+                }
+                section.stored = Some(StoredTable {
+                    columns: table.columns.iter().map(Column::field).collect(),
+                });
+            }
+            _ if section.key.is_some() => {}
+            Contents::Records
+                if !runtime.positions.contains_key(flow_kafka::client::TOPIC_ID)
+                    && contents::is_compacted(&runtime.claim.client, &context.topic).await? =>
+            {
+                return Err(Error::from(format!(
+                    "topic '{}' is compacted, so its records replace each other; name their key's columns in `key`, \
+                     or write `key: []` to keep every version",
+                    context.topic
+                ))
+                .into());
+            }
+            Contents::Records => section.awaits_key = true,
+            Contents::Captured { .. } => {}
+        }
+    }
+    let options = runtime.file.meta.reader_options(Start::FromBeginning(0));
+    iceberg::write_topic(runtime, context, &section, options).await?;
+    Ok(Phase::Stopped)
+}
 
 #[async_trait(?Send)]
 impl TableJob for Runtime<'_> {

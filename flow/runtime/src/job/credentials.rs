@@ -86,8 +86,8 @@ impl Job {
         Secrets::of_job(&self.name, known, secrets::file().as_deref()).unwrap_or_default()
     }
 
-    /// Returns a warning if the job's script, whose text is given, has passwords.
-    pub fn password_warning(&self, text: &str) -> Option<String> {
+    /// Fails if the job's script, whose text is given, has passwords. Deploying would publish them.
+    pub fn check_passwords(&self, text: &str) -> Result<()> {
         let mut places = Vec::new();
         for table in self.tables() {
             let options = table
@@ -107,13 +107,17 @@ impl Job {
         }
         places.sort();
         places.dedup();
-        (!places.is_empty()).then(|| {
-            format!(
-                "the script has a password in {}, which every user who may deploy jobs can read; write \
-                 ${{{{ secrets.NAME }}}} there, and give the secret to the workers",
-                places.join(", ")
-            )
-        })
+        if places.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "cannot deploy job '{}': its script has a password in {}, which every user who may deploy jobs could read; write \
+             ${{{{ secrets.NAME }}}} there and give the secret to the workers, or deploy it unchanged with `{} deploy --allow-password`",
+            self.name,
+            places.join(", "),
+            flow_state::names::program()
+        )
+        .into())
     }
 }
 

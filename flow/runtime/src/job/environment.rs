@@ -25,6 +25,8 @@ pub struct Environment {
     pub policy: flow_dataflow::Policy,
     /// The secrets and rights of connectors.
     pub connectors: ConnectorOptions,
+    /// Whether the job has an [exemption](flow_state::allowed_paths::Exemption) from the allowed directories.
+    pub keeps_all_files: bool,
 }
 
 /// What a process gives the connectors that it runs.

@@ -40,6 +40,7 @@ use std::time::Duration;
 use flow_connect::tables::catalog_tables;
 use flow_connector_api::table::Context;
 use flow_model::exact::{DIGITS_LOST, DIGITS_REMEDY};
+use flow_state::allowed_paths::Exemption;
 use flow_state::cluster::Cluster;
 use flow_state::names::topic_name;
 use flow_state::{Error, LocalStore, MemoryBudget, Result, clock};
@@ -136,7 +137,10 @@ impl RunningJob {
         let thread = thread::Builder::new()
             .name("job".to_owned())
             .stack_size(STACK_BYTES)
-            .spawn(move || runner.run(&of_runner));
+            .spawn(move || {
+                let _files = Exemption::for_job(runner.environment.keeps_all_files);
+                runner.run(&of_runner)
+            });
         Ok(Self {
             stop,
             status,

@@ -8,7 +8,7 @@ use flow_state::Result;
 use flow_state::cluster::ClusterConfig;
 
 use super::Script;
-use crate::catalog::{Current, Found, LiveCatalog, Sampling};
+use crate::catalog::{Current, Found, LiveCatalog, PinnedCatalog, Sampling};
 use crate::job::{BadRecord, Job};
 use crate::state::tables::PublishedTable;
 
@@ -192,6 +192,7 @@ impl Script {
             Some(Trouble::Failure(record)) => (true, record.as_ref()),
             Some(Trouble::DeadLetters(_) | Trouble::Replacement) => (true, None),
         };
+        let meaning = PinnedCatalog::new(self.bundle.tables.clone()).meaning();
         self.with_inputs(job, must_widen, |schema, name, stored| {
             if trouble.is_none() && stored.contains(ROW_PER_RECORD) {
                 return Ok(None);
@@ -205,6 +206,7 @@ impl Script {
                 name,
                 Access::Read,
                 Sampling::Again(bad_record),
+                meaning,
             ) {
                 // The name has become ambiguous, which does not concern a job that knows the topic.
                 Err(flow_state::Error::Failed(_) | flow_state::Error::Denied(_)) => Ok(None),
@@ -248,9 +250,8 @@ impl Script {
         find: impl Fn(Option<&str>, &str, &str) -> Result<Option<Current>>,
     ) -> Result<Option<Self>> {
         let mut script = self.clone();
-        let has_source_types = flow_sql::Catalog::has_exact_rules(
-            &*crate::catalog::PinnedCatalog::new(self.bundle.tables.clone()),
-        );
+        let has_source_types =
+            flow_sql::Catalog::has_exact_rules(&*PinnedCatalog::new(self.bundle.tables.clone()));
         let mut paddings = Vec::new();
         for (question, stored) in &mut script.bundle.tables {
             let Some((schema, name)) = question
@@ -263,7 +264,7 @@ impl Script {
                 continue;
             };
             if !has_source_types {
-                paddings.extend(crate::catalog::PinnedCatalog::padding(question, &now));
+                paddings.extend(PinnedCatalog::padding(question, &now));
             }
             // The consumers of a job of release 0.5.0 keep their topic while its values fit.
             let keeps_width = !has_source_types && !must_widen && schema == flow_sql::TYPED_SCHEMA;

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flow_connect::Direction;
 use flow_connect::tables::{self as connectors, BuiltIn, job_options};
 use flow_dataflow::{Inspection, LIB_SETTING};
 use flow_model::{Zone, parse_duration_ms};
@@ -105,6 +106,25 @@ impl Script {
             Ok(Some(planned)) => planned.connector?.leftover(job),
             _ => connectors::leftover(job, |name| self.text.contains(&format!("'{name}'"))),
         }
+    }
+
+    /// Removes the [leftover](Self::leftover) of its job, which has stopped for good. Returns false if
+    /// its connector leaves that to the user.
+    pub async fn release(&self, job: &str) -> Result<bool> {
+        let Some(planned) = self.plan_connector(Some(job))? else {
+            let tables = flow_sql::outline(&self.text).tables;
+            return tables
+                .iter()
+                .try_for_each(|it| connectors::release(it, job))
+                .map(|()| true);
+        };
+        let direction = planned.connector.as_ref().map(|it| &it.file.direction);
+        let Some(Direction::Source(source)) = direction else {
+            return Ok(false);
+        };
+        let secrets = planned.secrets()?;
+        let released = source.release(job, &secrets).await;
+        released.map_err(|error| secrets.redact_error(error.into()))
     }
 
     /// The time zone that applies unless the script sets one.

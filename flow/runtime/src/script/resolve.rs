@@ -29,6 +29,8 @@ pub struct Purpose {
     pub is_deployed: bool,
     /// Whether the job starts over, and so takes its tables as they are now.
     pub is_reset: bool,
+    /// Whether a statement gives the job a new query, which means what it does in this release.
+    pub is_replacement: bool,
     /// Whether the user has named a cluster. An Iceberg table is no reason to guess one.
     pub names_cluster: bool,
 }
@@ -38,12 +40,14 @@ impl Purpose {
     pub const RUN: Self = Self {
         is_deployed: false,
         is_reset: false,
+        is_replacement: false,
         names_cluster: true,
     };
     /// The script is stored for workers.
     pub const DEPLOY: Self = Self {
         is_deployed: true,
         is_reset: false,
+        is_replacement: false,
         names_cluster: true,
     };
 
@@ -104,6 +108,10 @@ impl Script {
                 PinnedCatalog::earlier_rules()
             }
             other => other.unwrap_or_default(),
+        };
+        let stored = match purpose.is_replacement {
+            true => PinnedCatalog::for_new_query(stored),
+            false => stored,
         };
         let plan_with = |stored| {
             let catalog = PinnedCatalog::in_cluster(&job_name, stored, Arc::clone(live));

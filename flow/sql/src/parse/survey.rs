@@ -66,6 +66,16 @@ impl Parser {
         found
     }
 
+    /// Where the clause `ON CONFLICT` of an `INSERT` starts.
+    pub(crate) fn conflict_clause(&mut self) -> Option<Position> {
+        let is_insert = self.is("INSERT");
+        let found = self.survey(|parser| {
+            let mut starts = ["ON CONFLICT (", "ON CONFLICT DO", "ON CONFLICT ON"].into_iter();
+            (is_insert && starts.any(|it| parser.is(it))).then(|| parser.position())
+        });
+        found.first().copied()
+    }
+
     /// The names that stand where tables do.
     pub(crate) fn table_names(&mut self) -> Vec<Name> {
         self.survey(|parser| {
@@ -138,9 +148,15 @@ impl Parser {
     }
 
     pub(crate) fn needs_event_time(&mut self) -> bool {
+        let found = self.survey(|parser| parser.is_call_of(WINDOWS.split(' ')).then_some(()));
+        !found.is_empty() || self.needs_watermark()
+    }
+
+    /// Whether it has something that, unlike a window, has no meaning without a watermark.
+    pub(crate) fn needs_watermark(&mut self) -> bool {
         let found = self.survey(|parser| {
             let is_clause = parser.is("FOR SYSTEM_TIME") || parser.is("MATCH_RECOGNIZE (");
-            (is_clause || parser.is_call_of(WINDOWS.split(' '))).then_some(())
+            (is_clause || parser.is_call_of(["CURRENT_WATERMARK"].into_iter())).then_some(())
         });
         !found.is_empty()
     }

@@ -20,7 +20,7 @@ const STATEMENTS: [(&str, &str); 10] = [
     ),
     (
         "MERGE,UPSERT,REPLACE INTO",
-        "; INSERT replaces the row that has the same primary key",
+        "; INSERT … VALUES … ON CONFLICT changes the row that has the same primary key, in a table of CREATE TABLE",
     ),
     ("GRANT,REVOKE", OF_ACLS),
     (
@@ -73,7 +73,7 @@ const OBJECTS: [(&str, &str); 4] = [
 const CLAUSES: [(&str, &str); 3] = [
     (
         "ON CONFLICT,ON DUPLICATE KEY",
-        "; INSERT replaces the row that has the same primary key",
+        "; INSERT … VALUES … ON CONFLICT changes the row that has the same primary key, in a table of CREATE TABLE",
     ),
     ("DEFAULT,GENERATED", "; a column without a value is NULL"),
     (

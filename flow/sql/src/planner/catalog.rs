@@ -4,6 +4,7 @@ use flow_model::{Field, Options};
 use flow_plan::{Column, Table};
 
 use super::Planner;
+use super::cluster::{IDLE_TIME, IDLE_TIMEOUT, Rules};
 use super::inherited_order::Sorted;
 use super::result_table::Star;
 use super::views::View;
@@ -194,6 +195,9 @@ impl Planner<'_> {
 
     fn inherit(&self, own: &mut TableDefinition, Like(name, rules): &Like) -> Result {
         let mut base = self.definition(name)?;
+        let is_of_cluster = self.cluster_table(name).is_some()
+            && !self.is_in_iceberg(name)
+            && !self.cluster.has_earlier_meanings();
         let rule = |feature: &str| {
             rules
                 .iter()
@@ -217,6 +221,14 @@ impl Planner<'_> {
             .watermark
             .take()
             .or(base.watermark.filter(|_| includes("WATERMARKS")));
+        // Only a connector makes it a table of Flink.
+        if is_of_cluster && includes("OPTIONS") && own.options.get("connector").is_none() {
+            (own.rules, own.is_like_imported) = (Rules::Query, true);
+            (own.source_types, own.lengths) = (base.source_types, base.lengths);
+            if own.watermark.is_some() && base.options.get(IDLE_TIMEOUT).is_none() {
+                base.options.set(IDLE_TIMEOUT, IDLE_TIME);
+            }
+        }
         // The guessed types of a topic's columns remain guesses.
         let has_topic = own.options.iter().any(|it| it.0.starts_with("topic"));
         own.options = base

@@ -7,6 +7,7 @@ use flow_plan::Position;
 
 use super::Planner;
 use super::catalog::Entry;
+use super::old_data::may_wrap_rows;
 use super::standard::CLOCKS;
 use crate::ast::{Name, Object, Statement, TableDefinition};
 use crate::parse::{self, Parser};
@@ -16,6 +17,8 @@ use crate::{
 
 const ZONE_SETTING: &str = "table.local-time-zone";
 pub(super) const IDLE_TIMEOUT: &str = "scan.watermark.idle-timeout";
+/// How long a silent partition of a cluster's table holds back the watermark of the others.
+pub(super) const IDLE_TIME: &str = "5 s";
 const BOUNDED_MODE: &str = "scan.bounded.mode";
 
 /// What the expressions of a statement mean.
@@ -24,7 +27,7 @@ pub(crate) enum Rules {
     /// It reads only tables of the cluster, so values are computed as in queries, or it is refused.
     /// It has no event time.
     Query,
-    /// The same with event time, which its windows need.
+    /// The same with event time, which patterns, temporal joins and windows with a watermark need.
     Stream,
     /// The statement reads a declared table.
     #[default]
@@ -69,8 +72,16 @@ pub(crate) struct Cluster {
     pub(super) has_record_columns: bool,
     /// Whether the statement names a field without its ROW, as `amount` for `payload.amount`.
     pub(super) has_bare_field: bool,
-    /// Whether a topic of Debezium or Kafka Connect stands for its table in [`TYPED_SCHEMA`].
-    prefers_typed: bool,
+    /// Whether a job of [an earlier release](super::old_data) reads topics as in [`TYPED_SCHEMA`].
+    pub(super) prefers_typed: bool,
+    /// The imports that were made for writing.
+    written: std::collections::BTreeSet<super::namespace::Path>,
+    /// Whether the statement needs event time only if one of its tables has a watermark.
+    pub(super) may_lack_event_time: bool,
+    /// Whether the statement reads a table that has a watermark.
+    pub(super) reads_watermark: bool,
+    /// Whether the statement has a window that no watermark closes.
+    pub(super) has_open_window: bool,
     /// See [`Catalog::has_exact_rules`].
     has_exact_rules: bool,
     /// The tokens of the current statement, if it may be planned again with its names in lower case.
@@ -103,6 +114,11 @@ impl Cluster {
     /// Whether the statement has PostgreSQL's semantics without the exceptions of release 0.5.0.
     pub(super) fn is_exact(&self) -> bool {
         self.has_exact_rules && self.rules != Rules::Flink
+    }
+
+    /// See [`Catalog::has_earlier_meanings`].
+    pub(super) fn has_earlier_meanings(&self) -> bool {
+        self.catalog.iter().any(|it| it.has_earlier_meanings())
     }
 
     /// Returns the dialect of queries, if the statement may use it.
@@ -149,12 +165,6 @@ fn follows(hints: &Options) -> bool {
     }
 }
 
-/// Whether a table shows the records of a topic, and those can have rows inside them.
-fn may_wrap_rows(table: &TableDefinition) -> bool {
-    let mut names = table.columns.iter().map(|(name, _)| name.text.as_str());
-    table.options.get(ROW_PER_RECORD).is_some() && names.any(|it| it == "payload" || it == "after")
-}
-
 impl Planner<'_> {
     /// Plans a statement as it is written, or else with its names in lower case, as a query is.
     pub(super) fn execute_in_any_case(
@@ -180,75 +190,6 @@ impl Planner<'_> {
         planned
     }
 
-    /// A statement that does not fit the columns of its topics' records is planned for the rows inside
-    /// them.
-    fn execute_as_written(&mut self, statement: Statement, position: Position) -> Result {
-        if !std::mem::take(&mut self.cluster.is_read) {
-            return self.execute_once(statement, position);
-        }
-        self.cluster.has_bare_field = false;
-        let mut typed = self.clone();
-        let for_records = self.execute_once(statement.clone(), position);
-        // A shell has forgotten the imports of its views.
-        let may_differ = self.cluster.is_interactive
-            || self.cluster.imported.values().any(|it| may_wrap_rows(it));
-        if !may_differ || (for_records.is_ok() && !self.cluster.has_bare_field) {
-            return for_records;
-        }
-
-        let imported = self.cluster.imported.clone();
-        typed.cluster.imported.retain(|_, it| !may_wrap_rows(it));
-        typed.cluster.prefers_typed = true;
-        // A field without its ROW must not turn a stored view's events into rows.
-        let needs_rows = for_records.is_ok() && !self.cluster.views.is_empty();
-        match (typed.execute_once(statement, position), for_records) {
-            (for_rows, _) if for_rows.is_ok() || needs_rows => {
-                (typed.cluster.imported, typed.cluster.prefers_typed) = (imported, false);
-                *self = typed;
-                for_rows
-            }
-            (Err(mut for_rows), Err(for_records)) if for_rows.message != for_records.message => {
-                for_rows.message += &format!(
-                    " (with a row for each record of the topic: {})",
-                    for_records.message
-                );
-                Err(for_rows)
-            }
-            (_, for_records) => for_records,
-        }
-    }
-
-    /// Fails if a stored view would read the rows inside a topic's records, because this statement
-    /// does, although a query of that view reads the records.
-    pub(super) fn check_view_keeps_meaning(&self, name: &Name, text: &str) -> Result {
-        let (Some(catalog), true) = (&self.cluster.catalog, self.cluster.prefers_typed) else {
-            return Ok(());
-        };
-        let mut alone = self.clone();
-        alone.cluster.imported.clear();
-        (alone.cluster.prefers_typed, alone.cluster.has_bare_field) = (false, false);
-        if alone.plan_view(name, text).is_err() || alone.cluster.has_bare_field {
-            return Ok(());
-        }
-        for (path, definition) in &alone.cluster.imported {
-            let topic = path.table();
-            if may_wrap_rows(definition)
-                && catalog
-                    .table(Some(TYPED_SCHEMA), topic, Access::Read)
-                    .at(name.position)?
-                    .is_some()
-            {
-                return fail(
-                    name.position,
-                    format!(
-                        "it reads the events of `{topic}`, but this statement needs rows; write {TYPED_SCHEMA}.\"{topic}\" in the view"
-                    ),
-                );
-            }
-        }
-        Ok(())
-    }
-
     /// Whether a statement that reads no table has the semantics of queries. Flink has no tables of the
     /// cluster, so their rows do.
     fn means_query(&self, statement: &Statement, parser: &mut Parser) -> bool {
@@ -267,6 +208,12 @@ impl Planner<'_> {
     pub(crate) fn parse(&mut self, parser: &mut Parser) -> Result<Statement> {
         (self.cluster.rules, self.cluster.is_finite) = (Rules::Flink, false);
         (self.cluster.tokens, self.cluster.may_be_random) = (None, false);
+        let cluster = &mut self.cluster;
+        (
+            cluster.may_lack_event_time,
+            cluster.reads_watermark,
+            cluster.has_open_window,
+        ) = (false, false, false);
         if self.cluster.catalog.is_none() {
             return parser.statement();
         }
@@ -324,10 +271,18 @@ impl Planner<'_> {
             }
         });
         let divides = parser.divides() || views.clone().any(|view| view.divides);
-        let is_hinted = lenient.tables.iter().any(|(_, hints)| follows(hints));
+        let is_hinted = lenient.tables.iter().any(|(name, hints)| {
+            let declared = self.cluster_table(name).filter(|it| it.is_like_imported);
+            follows(hints) || declared.is_some_and(|it| follows(&it.options))
+        });
         let follows = is_hinted || views.clone().any(|view| view.follows);
         (self.cluster.divides, self.cluster.follows) = (divides, follows);
         self.cluster.is_finite = self.cluster.is_interactive && !follows;
+        self.cluster.may_lack_event_time = rules == Rules::Query
+            && parser.needs_event_time()
+            && !parser.needs_watermark()
+            && self.cluster.has_exact_rules
+            && !self.cluster.has_earlier_meanings();
         self.cluster.rules = match parser.needs_event_time() {
             true => Rules::Stream,
             false => rules,
@@ -423,8 +378,11 @@ impl Planner<'_> {
     /// Makes a table of the cluster known, unless the script has one of this name.
     pub(super) fn import(&mut self, name: &Name, access: Access) -> Result {
         let path = self.namespaces.path(name);
+        // A statement writes the records of a topic, but may read the rows that they leave.
+        let keeps_first = self.cluster.has_earlier_meanings();
         if access == Access::Read
             && (self.cluster.imported.contains_key(&path) || self.cluster.views.contains_key(&path))
+            && !self.cluster.written.contains(&path)
         {
             return Ok(());
         }
@@ -456,46 +414,67 @@ impl Planner<'_> {
             if let Some(options) = self.iceberg_options(name) {
                 definition.options = options;
             }
-            self.cluster.imported.entry(path).or_insert(definition);
+            if keeps_first {
+                self.cluster.imported.entry(path).or_insert(definition);
+                return Ok(());
+            }
+            match access {
+                Access::Read => self.cluster.written.remove(&path),
+                Access::Write => self.cluster.written.insert(path.clone()),
+            };
+            self.cluster.imported.insert(path, definition);
         }
         Ok(())
     }
 
-    /// As [`Self::lookup`], and also a table that was [imported](Self::import).
+    /// Returns the table of the cluster that a name means: an [imported](Self::import) one, or one
+    /// that is declared `LIKE` that.
+    pub(super) fn cluster_table(&self, name: &Name) -> Option<&TableDefinition> {
+        let path = self.namespaces.path(name);
+        match self.catalog.get(&path) {
+            _ if self.local(name).is_some() => None,
+            Some(Entry::Table(table)) if table.is_like_imported => Some(table),
+            Some(_) => None,
+            None => self.cluster.imported.get(&path).map(Box::as_ref),
+        }
+    }
+
+    /// As [`Self::lookup`], with each table of the cluster as the current statement reads it.
     pub(super) fn find(&self, name: &Name) -> Result<Entry> {
-        self.lookup(name).or_else(|missing| {
-            if self.cluster.views.contains_key(&self.namespaces.path(name)) {
-                return fail(
-                    name.position,
-                    format!("`{}` is a view, not a table", name.text),
-                );
-            }
-            let imported = self.cluster.imported.get(&self.namespaces.path(name));
-            let mut definition = imported.ok_or(missing)?.clone();
-            self.add_record_columns(&mut definition)?;
-            // A query sees every record, so none may be late.
-            if self.cluster.rules == Rules::Query {
-                definition.watermark = None;
-                let options = definition.options.iter();
-                definition.options = options.filter(|(key, _)| *key != IDLE_TIMEOUT).collect();
-            }
-            if self.cluster.is_finite && !self.is_in_iceberg(name) {
-                definition.options.set(BOUNDED_MODE, "latest-offset");
-            }
-            Ok(Entry::Table(definition))
-        })
+        let declared = self.lookup(name);
+        if declared.is_err() && self.cluster.views.contains_key(&self.namespaces.path(name)) {
+            return fail(
+                name.position,
+                format!("`{}` is a view, not a table", name.text),
+            );
+        }
+        let Some(mut definition) = self.cluster_table(name).cloned() else {
+            return declared;
+        };
+        self.add_record_columns(&mut definition)?;
+        // A query sees every record, so none may be late.
+        if self.cluster.rules == Rules::Query {
+            definition.watermark = None;
+            let options = definition.options.iter();
+            definition.options = options.filter(|(key, _)| *key != IDLE_TIMEOUT).collect();
+        }
+        let has_end = definition.is_like_imported && definition.options.get(BOUNDED_MODE).is_some();
+        if self.cluster.is_finite && !self.is_in_iceberg(name) && !has_end {
+            definition.options.set(BOUNDED_MODE, "latest-offset");
+        }
+        Ok(Entry::Table(Box::new(definition)))
     }
 
     /// Whether a name stands for a topic of the cluster.
     pub(super) fn is_topic(&self, name: &Name) -> bool {
-        let imported = self.cluster.imported.get(&self.namespaces.path(name));
-        self.lookup(name).is_err()
-            && imported.is_some_and(|it| it.options.get(ROW_PER_RECORD).is_some())
+        self.cluster_table(name)
+            .is_some_and(|it| it.options.get(ROW_PER_RECORD).is_some())
     }
 
     /// Each statement of a shell sees the cluster as it is then.
     pub(crate) fn forget_imports(&mut self) {
         self.cluster.imported.clear();
+        self.cluster.written.clear();
         self.cluster.views.clear();
     }
 }

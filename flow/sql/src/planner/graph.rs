@@ -5,6 +5,7 @@ use flow_model::DataType;
 use flow_plan::{Attribute, Clock, Keyed, Node, Operator, Role, Time};
 
 use super::Planner;
+use super::open_windows::DECLARE_WATERMARK;
 use super::rewrite::{all_of, as_column, parts};
 use crate::ast::Name;
 use crate::{Result, fail};
@@ -300,6 +301,9 @@ impl Planner<'_> {
                     clock: event_clock(data_type),
                 })
             }
+            Attribute { name, .. } if self.has_open_windows() => Err(format!(
+                "`{name}` is not a time attribute: it needs a watermark, and must not have passed a regular join, an aggregate or a computation; {DECLARE_WATERMARK}"
+            )),
             Attribute { name, .. } => Err(format!(
                 "`{name}` is not a time attribute: it needs a WATERMARK or PROCTIME(), and must not have passed a regular join, an aggregate or a computation"
             )),

@@ -8,6 +8,7 @@ use super::Planner;
 use super::bind::{OUTER, Scope, UNGROUPED};
 use super::graph::{Named, forget_time, plain};
 use super::grouping_sets::{check_sets, grouping, number};
+use super::open_windows::keys_without_one_bound;
 use super::rewrite::{all_of, as_column, null, parts, renumber, truth};
 use super::subquery::correlation_keys;
 use crate::ast::{Call, Order, Select, Term, TermKind, Window};
@@ -542,7 +543,8 @@ impl Planner<'_> {
             Keyed::Aggregate(calls, window),
         );
         node.columns.splice(key_count.., results);
-        (node.updates, node.unique_keys) = (window.is_none(), vec![keys]);
+        let shorter = keys_without_one_bound(&node.columns[..key_count]);
+        (node.updates, node.unique_keys) = (window.is_none(), [vec![keys], shorter].concat());
         if let (None, Operator::Keyed { ttl_ms, .. }) = (window, &mut node.operator) {
             *ttl_ms = self.hinted(hint_ms);
             forget_time(&mut node);

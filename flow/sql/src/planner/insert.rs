@@ -7,6 +7,7 @@ use flow_plan::{Column, Keyed, Operator, Position, Sink, Table};
 use super::Planner;
 use super::bind::Scope;
 use super::constraints::{nested_condition, with_checked_length, with_nested_lengths};
+use super::open_windows::DECLARE_WATERMARK;
 use super::rewrite::null;
 use super::scales::element;
 use crate::ast::{Name, Term};
@@ -277,7 +278,11 @@ impl Planner<'_> {
         match accepts {
             _ if !self.node(input).updates => {}
             Changelog::Append => {
-                let advice = self.connectors.advice_for_updates(&table);
+                let mut advice = self.connectors.advice_for_updates(&table).to_string();
+                if self.cluster.has_open_window {
+                    advice +=
+                        &format!(". A window is final only with a watermark: {DECLARE_WATERMARK}");
+                }
                 return fail(
                     position,
                     format!(

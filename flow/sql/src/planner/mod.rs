@@ -29,6 +29,8 @@ mod namespace;
 mod new_rows;
 mod new_table;
 mod null_tests;
+mod old_data;
+mod open_windows;
 mod over;
 mod pattern;
 mod plain_text;
@@ -226,6 +228,7 @@ impl<'a> Planner<'a> {
                     false => Star::WithoutMetadataAndKey,
                 };
                 let node = self.result(&query, star)?;
+                self.import(&table, Access::Write)?;
                 let (columns, node) = self.with_partition(&table, partition, columns, node)?;
                 self.insert(&table, &hints, &columns, node)
             }

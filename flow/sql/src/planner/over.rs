@@ -203,7 +203,7 @@ impl Planner<'_> {
         Ok(renumber(&result, |at| self.width(input) + at))
     }
 
-    fn running(
+    pub(super) fn running(
         &mut self,
         input: usize,
         keys: Vec<usize>,

@@ -5,18 +5,23 @@ use flow_plan::Position;
 
 use super::Planner;
 use super::bind::Scope;
-use super::cluster::{IDLE_TIMEOUT, definition_of};
+use super::cluster::{IDLE_TIME, IDLE_TIMEOUT, definition_of};
 use super::graph::Named;
 use crate::ast::{ColumnDefinition, Declared, Name, Select, Statement, TableDefinition, TableRef};
 use crate::{Result, record_columns};
 
-/// The event time that a topic has too.
+/// The event time of a table without a watermark, in a query of the records that exist, for which
+/// none is late, and in a job of an earlier release.
 const EVENT_TIME: &str =
     "CREATE TABLE t (WATERMARK FOR _timestamp AS _timestamp - INTERVAL '5' SECOND)";
 
 impl Planner<'_> {
     /// Plans a statement, and if need be again with these columns.
-    pub(crate) fn execute(&mut self, statement: Statement, position: Position) -> Result {
+    pub(super) fn execute_with_record_columns(
+        &mut self,
+        statement: Statement,
+        position: Position,
+    ) -> Result {
         let second = self
             .cluster
             .is_read
@@ -61,9 +66,12 @@ impl Planner<'_> {
     pub(super) fn add_record_columns(&self, table: &mut TableDefinition) -> Result {
         let position = table.position;
         for column in self.added_columns(table) {
-            if column.data_type.is_timestamp() && table.watermark.is_none() {
+            if column.data_type.is_timestamp()
+                && table.watermark.is_none()
+                && self.cluster.has_earlier_meanings()
+            {
                 table.watermark = definition_of(EVENT_TIME, position)?.watermark;
-                table.options.set(IDLE_TIMEOUT, "5 s");
+                table.options.set(IDLE_TIMEOUT, IDLE_TIME);
             }
             let name = Name {
                 text: column.name,
@@ -80,6 +88,19 @@ impl Planner<'_> {
                 },
             ));
         }
+        let has_timestamp = table.columns.iter().any(|(name, column)| {
+            name.text == "_timestamp"
+                && matches!(
+                    column,
+                    ColumnDefinition::Stored {
+                        metadata: Some(_),
+                        ..
+                    }
+                )
+        });
+        if self.cluster.is_finite && has_timestamp && table.watermark.is_none() {
+            table.watermark = definition_of(EVENT_TIME, position)?.watermark;
+        }
         Ok(())
     }
 
@@ -94,8 +115,7 @@ impl Planner<'_> {
             if let TableRef::Joins(inner) = table {
                 items.extend(inner);
             } else if let TableRef::Named(name, _) = table
-                && self.lookup(name).is_err()
-                && let Some(imported) = self.cluster.imported.get(&self.namespaces.path(name))
+                && let Some(imported) = self.cluster_table(name)
             {
                 let (added, alias) = (self.added_columns(imported), item.name().map(|it| &it.text));
                 let own = scope.bindings.iter().filter(|it| {

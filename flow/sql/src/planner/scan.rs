@@ -47,6 +47,9 @@ impl Planner<'_> {
             (Entry::Rows(node), None) => return Ok(node),
             _ => {}
         }
+        self.cluster.reads_watermark |= self
+            .cluster_table(name)
+            .is_some_and(|it| it.watermark.is_some());
         let (definition, (mut table, mut types)) =
             (self.definition(name)?, self.stored(name, hints, false)?);
         self.add_iceberg_read_settings(&mut table.options);

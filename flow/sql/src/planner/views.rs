@@ -18,6 +18,7 @@ pub(super) struct View {
     pub(super) rules: Rules,
     pub(super) divides: bool,
     pub(super) follows: bool,
+    reads_watermark: bool,
     node: usize,
     sorted: Option<Sorted>,
     /// [`Planner::redefinitions`] when `node` was planned.
@@ -49,6 +50,7 @@ impl Planner<'_> {
             rules: self.cluster.rules,
             divides: self.cluster.divides,
             follows: self.cluster.follows,
+            reads_watermark: self.cluster.reads_watermark,
             node,
             sorted: self.sorted.take(),
             planned_at: self.redefinitions,
@@ -59,6 +61,7 @@ impl Planner<'_> {
     /// The rows of a view, planned again if something that it may read has been redefined. A view
     /// of the cluster's tables means what its text would mean in the statement that reads it.
     pub(super) fn rows_of_view(&mut self, name: &Name, mut view: View) -> Result<usize> {
+        self.cluster.reads_watermark |= view.reads_watermark;
         let is_suitable = view.rules == Rules::Flink || view.planned_for == self.cluster.mode();
         if view.planned_at == self.redefinitions && is_suitable {
             self.sorted = view.sorted;

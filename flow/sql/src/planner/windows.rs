@@ -6,11 +6,12 @@ use flow_plan::{Attribute, Keyed, Operator, Plan, Position, Role, Windows};
 
 use super::Planner;
 use super::graph::plain;
+use super::open_windows::Shape;
 use crate::ast::Term;
 
 /// Unless the windows merge partial results, a row is copied into each: enough for a day that
 /// slides by the minute.
-const WINDOWS_PER_ROW_MAX: i64 = 1_440;
+pub(super) const WINDOWS_PER_ROW_MAX: i64 = 1_440;
 
 /// Runs after windows were merged.
 pub(super) fn check_overlap(plan: &Plan, positions: &[(Windows, Position)]) -> crate::Result {
@@ -48,7 +49,11 @@ impl Planner<'_> {
         );
         partition.push(time);
         let (input, mut keys) = self.extend(input, partition);
-        let time = self.time(input, keys.pop().expect("the time was pushed"))?;
+        let column = keys.pop().expect("the time was pushed");
+        let time = match self.time(input, column) {
+            Err(_) if self.has_open_windows() => None,
+            time => Some(time?),
+        };
         let millis = |term: &Term| {
             term.constant(&DataType::IntervalMillis)
                 .or_else(|| term.constant(&DataType::Time(0)))
@@ -67,21 +72,27 @@ impl Planner<'_> {
             _ => return Err(format!("{function} has the wrong number of intervals")),
         };
         let cumulative = function == "CUMULATE";
+        if step <= 0 || size <= 0 {
+            return Err("the length of a window must be positive".to_owned());
+        } else if cumulative && size % step != 0 {
+            return Err("the size of CUMULATE must be a multiple of its step".to_owned());
+        }
+        let windows = Windows {
+            size,
+            step,
+            offset: offset.iter().sum(),
+            cumulative,
+        };
+        let Some(time) = time else {
+            let shape = match function {
+                "SESSION" => Shape::Sessions(keys, size),
+                _ => Shape::Fixed(windows),
+            };
+            return self.open_windows(input, column, shape);
+        };
         let mut node = match function {
-            _ if step <= 0 || size <= 0 => {
-                return Err("the length of a window must be positive".to_owned());
-            }
-            _ if cumulative && size % step != 0 => {
-                return Err("the size of CUMULATE must be a multiple of its step".to_owned());
-            }
             "SESSION" => self.keyed(&[input], vec![keys], Keyed::Sessions(time, size)),
             _ => {
-                let windows = Windows {
-                    size,
-                    step,
-                    offset: offset.iter().sum(),
-                    cumulative,
-                };
                 self.window_positions.push((windows, position));
                 self.after(input, Operator::Windows(time, windows))
             }

@@ -21,6 +21,7 @@ use crate::fleet::registry::Registry;
 #[cfg(feature = "query")]
 use crate::query::listeners::Listeners;
 
+const SERVERS_KEY: &str = "bootstrap.servers";
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 
 /// Returns how a command looks into Java and PyFlink functions.
@@ -227,6 +228,7 @@ impl Resources {
             threads: self.threads.map(usize::from),
             policy,
             connectors: self.connectors.clone(),
+            keeps_all_files: false,
         }
     }
 }
@@ -234,8 +236,7 @@ impl Resources {
 /// The flag that limits the files of other users' scripts.
 #[derive(Args)]
 pub(super) struct AllowedFiles {
-    /// Let jobs use only the local files under this directory. May be repeated [default: none
-    /// in a named pool, and otherwise all but the worker's credentials].
+    /// Let jobs use the local files under this directory. May be repeated.
     #[arg(
         long,
         value_name = "DIR",
@@ -261,10 +262,9 @@ impl AllowedFiles {
         credentials.extend(tokens.filter(|it| !it.is_empty()).map(PathBuf::from));
         credentials.extend(secrets::file());
         credentials.extend(connection.credential_files()?);
-        // The files of a machine may include the credentials of another pool's worker.
-        let is_confined = !self.allow_directory.is_empty() || !connection.pool.is_default();
         let rules = flow_state::allowed_paths::Rules {
-            directories: is_confined.then_some(self.allow_directory),
+            has_exemptions: self.allow_directory.is_empty() && connection.pool.is_default(),
+            directories: self.allow_directory,
             credentials,
         };
         rules.enforce();
@@ -277,7 +277,7 @@ impl AllowedFiles {
 #[command(next_help_heading = "Connection")]
 pub(super) struct Connection {
     /// The cluster that holds jobs and state [default: for `run`, that of the script's tables;
-    /// otherwise THALWEG_BOOTSTRAP or 127.0.0.1:9092].
+    /// otherwise THALWEG_BOOTSTRAP, the client property bootstrap.servers, or 127.0.0.1:9092].
     #[arg(
         short,
         long,
@@ -347,8 +347,15 @@ impl Connection {
             let variable = std::env::var("THALWEG_BOOTSTRAP")
                 .ok()
                 .filter(|value| !value.is_empty());
-            config.bootstrap = parse_bootstrap(variable.as_deref().unwrap_or(DEFAULT_BOOTSTRAP))
-                .map_err(|cause| format!("THALWEG_BOOTSTRAP: {cause}"))?;
+            let (origin, servers) = match &variable {
+                Some(servers) => ("THALWEG_BOOTSTRAP", servers.as_str()),
+                None => (
+                    SERVERS_KEY,
+                    servers_in(&config.properties).unwrap_or(DEFAULT_BOOTSTRAP),
+                ),
+            };
+            config.bootstrap =
+                parse_bootstrap(servers).map_err(|cause| format!("{origin}: {cause}"))?;
         }
         Ok(config)
     }
@@ -357,6 +364,9 @@ impl Connection {
     pub(super) fn names_cluster(&self) -> bool {
         self.bootstrap.is_some()
             || std::env::var("THALWEG_BOOTSTRAP").is_ok_and(|it| !it.is_empty())
+            || self
+                .properties()
+                .is_ok_and(|it| servers_in(&it.0).is_some())
     }
 
     /// A job that names all its servers does not depend on the default.
@@ -372,6 +382,11 @@ impl Connection {
             self.config_or_default()?.connect().await?.client,
         ))
     }
+}
+
+fn servers_in(properties: &[(String, String)]) -> Option<&str> {
+    let (_, servers) = properties.iter().rfind(|(key, _)| key == SERVERS_KEY)?;
+    Some(servers.as_str()).filter(|it| !it.trim().is_empty())
 }
 
 fn property(text: &str) -> Result<(String, String), &'static str> {

@@ -115,6 +115,10 @@ pub(super) enum Command {
         /// Only show what would be kept, rebuilt and dropped, and how much input would be read.
         #[arg(long)]
         dry_run: bool,
+        /// Deploy a script although it has a password, which every user who may deploy jobs can
+        /// then read.
+        #[arg(long)]
+        allow_password: bool,
         /// A variable for the job's operators. It is stored with the job; give secrets to the
         /// worker instead.
         #[arg(short, long = "env", value_name = "NAME[=VALUE]", value_parser = variable)]

@@ -12,6 +12,7 @@ use flow_state::{Error, Result, clock};
 
 use super::arguments::{Connection, ScriptFile};
 use super::print;
+use crate::fleet::leftovers;
 use crate::fleet::proposal::Proposal;
 use crate::fleet::registry::{Deployment, Registry};
 
@@ -31,11 +32,21 @@ pub(super) fn not_deployed(name: &str) -> Error {
     .into()
 }
 
+/// The flags of `deploy` that are not stored with the job.
+pub(super) struct Options {
+    pub(super) dry_run: bool,
+    pub(super) reset: bool,
+    pub(super) allow_password: bool,
+}
+
 pub(super) async fn deploy(
     file: &ScriptFile,
     connection: &Connection,
-    dry_run: bool,
-    reset: bool,
+    Options {
+        dry_run,
+        reset,
+        allow_password,
+    }: Options,
     change: ChangeFlags,
     variables: Vec<(String, String)>,
 ) -> Result<()> {
@@ -47,6 +58,9 @@ pub(super) async fn deploy(
     job.operators.check_syntax()?;
     script.bundle.variables = variables;
     job.check_deployable(&script.file)?;
+    if !allow_password {
+        job.check_passwords(&script.text)?;
+    }
     let (mut registry, cluster) = (
         connection.registry().await?,
         connection.config_or_default()?,
@@ -162,7 +176,8 @@ pub(super) async fn delete(
         }
     }
     let leftover = match jobs.get::<Deployment>(name) {
-        Ok(Some(deployment)) => deployment.script.leftover(name),
+        Ok(Some(deployment)) if keep_state => deployment.script.leftover(name),
+        Ok(Some(deployment)) => leftovers::remove(registry, name, deployment).await?,
         // A manifest that cannot be read must not prevent the deletion.
         _ => match changelog::read_manifest(&registry.client, name).await {
             Ok(Some(manifest)) => manifest.leftover(name),

@@ -145,13 +145,19 @@ fn execute(
             Command::Deploy {
                 script,
                 dry_run,
+                allow_password,
                 reset,
                 env,
                 change,
                 takeover,
             } => {
                 let script = ScriptFile { takeover, ..script };
-                deploy::deploy(&script, &connection, dry_run, reset, change, env).await
+                let options = deploy::Options {
+                    dry_run,
+                    reset,
+                    allow_password,
+                };
+                deploy::deploy(&script, &connection, options, change, env).await
             }
             Command::List { output } => {
                 list::list(

@@ -50,6 +50,7 @@ pub(super) struct Following {
     trouble: watch::Sender<Option<Trouble>>,
     obstacle: watch::Receiver<Option<String>>,
     has_new_inputs: bool,
+    is_checking: watch::Receiver<bool>,
     _task: JoinSet<()>,
 }
 
@@ -91,6 +92,11 @@ impl Following {
         self.obstacle.borrow().is_some() || (is_upgrading && self.has_new_inputs)
     }
 
+    /// Whether dropping it would discard a check, which may be about to repair the view.
+    pub(super) fn is_checking(&self) -> bool {
+        *self.is_checking.borrow()
+    }
+
     /// Says why the view cannot follow a change of its inputs.
     pub(super) fn obstacle(&self) -> Option<String> {
         self.obstacle.borrow().clone()
@@ -117,7 +123,9 @@ impl Follower {
     ) -> Following {
         let ((trouble, troubles), (obstacles, obstacle)) =
             (watch::channel(None), watch::channel(None));
+        let (checking, is_checking) = watch::channel(false);
         let view = View {
+            checking,
             follower: Arc::clone(self),
             job: job.clone(),
             deployment: deployment.clone(),
@@ -130,6 +138,7 @@ impl Follower {
             trouble,
             obstacle,
             has_new_inputs: has_new_inputs(deployment),
+            is_checking,
             _task: task,
         }
     }
@@ -165,15 +174,26 @@ struct View {
     deployment: Deployment,
     inputs: Vec<String>,
     obstacles: watch::Sender<Option<String>>,
+    checking: watch::Sender<bool>,
 }
 
 impl View {
     async fn follow(self: Arc<Self>, mut troubles: watch::Receiver<Option<Trouble>>) {
         let (mut checked, mut pause, mut retry_at) = (None::<(_, _)>, PAUSE_MIN, None::<Instant>);
+        // The tables of jobs name their format in 'value.format'.
         let is_captured = |topic: &String| {
             self.job
-                .definitions()
-                .contains_key(&format!("read {}/{topic}", flow_sql::TYPED_SCHEMA))
+                .plan
+                .sources
+                .iter()
+                .map(|it| &it.table.options)
+                .any(|it| {
+                    it.get("topic") == Some(topic)
+                        && (it
+                            .get("format")
+                            .is_some_and(|it| it.starts_with("debezium-"))
+                            || it.get("value.format") == Some("connect-json"))
+                })
         };
         // A definition can be stored before the records that have its key.
         let mut awaits_records = false;
@@ -208,7 +228,9 @@ impl View {
             }
 
             let is_running = matches!(trouble, None | Some(Trouble::DeadLetters(_)));
+            self.checking.send_replace(true);
             let result = self.check(trouble).await;
+            self.checking.send_replace(false);
             let is_settled = result.is_ok() && is_running && !(awaits_records && pause < PAUSE_MAX);
             sampled = extents.filter(|_| is_settled);
             match result {

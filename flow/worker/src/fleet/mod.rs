@@ -5,6 +5,7 @@ pub(crate) mod dependents;
 mod following;
 pub(crate) mod foreground;
 pub(crate) mod history;
+pub(crate) mod leftovers;
 pub(crate) mod metrics;
 mod old_workers;
 mod pace;

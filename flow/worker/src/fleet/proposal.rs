@@ -101,7 +101,6 @@ impl Proposal {
         if let Some(cause) = &dependents.obstacle {
             plan.refuse(name, cause);
         }
-        plan.warnings.extend(job.password_warning(&script.text));
         if deployed.is_none() || reset.is_some() {
             plan.warnings
                 .extend(expired_inputs(&job.plan, client, cluster).await);
@@ -118,6 +117,12 @@ impl Proposal {
             starts_over: false,
             previous: previous.filter(|_| plan.replays || !has_lineage),
             plan: Some(deployed_plan(&plan, &job)),
+            earlier_digest: Some(
+                deployed
+                    .as_ref()
+                    .map(Deployment::earlier_text)
+                    .unwrap_or_default(),
+            ),
         };
         Ok(Self {
             // A flag may be what a job that has failed is waiting for.

@@ -86,6 +86,9 @@ pub(crate) struct Deployment {
     /// What was planned when it was deployed. Only the console reads this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) plan: Option<DeployedPlan>,
+    /// See [`Self::earlier_text`]. The records of release 0.6.0 and earlier lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) earlier_digest: Option<String>,
 }
 
 /// The lines of `deploy --dry-run` and of `explain`.
@@ -96,6 +99,19 @@ pub(crate) struct DeployedPlan {
 }
 
 impl Deployment {
+    /// Returns the digest of the script's text.
+    pub(crate) fn text_digest(&self) -> String {
+        format!("{:x}", flow_plan::digest(&self.script.text))
+    }
+
+    /// Returns the digest of the text with which release 0.6.0 or earlier has deployed the job, or else an
+    /// empty one. That script needs no `--allow-directory`.
+    pub(crate) fn earlier_text(&self) -> String {
+        self.earlier_digest
+            .clone()
+            .unwrap_or_else(|| self.text_digest())
+    }
+
     /// Whether the job may use a table or topic of this name, as far as its text tells.
     pub(crate) fn mentions(&self, name: &str) -> bool {
         let mut texts = self

@@ -88,6 +88,9 @@ struct Worker {
     copies: watch::Sender<Copies>,
     reports: mpsc::Sender<Update>,
     follower: Arc<Follower>,
+    /// The [earlier text](Deployment::earlier_text) of each job when this worker started. A record
+    /// that arrives later is a new job, whatever it claims.
+    earlier_texts: BTreeMap<String, String>,
 }
 
 /// Works until `shutdown`, then commits all jobs and leaves the group.
@@ -133,7 +136,14 @@ pub(crate) async fn run(config: WorkerConfig, shutdown: impl Future<Output = ()>
     let server = requests::Server::new(config.id.clone(), Arc::clone(&client), cluster);
     let mut background = tokio::task::JoinSet::new();
     background.spawn_on(upkeep, &config.environment.runtime);
+    let earlier_text = |name: &String| {
+        Some((
+            name.clone(),
+            jobs.get::<Deployment>(name).ok()??.earlier_text(),
+        ))
+    };
     let mut worker = Worker {
+        earlier_texts: jobs.keys().filter_map(earlier_text).collect(),
         follower: Follower::new(Arc::clone(&client), &config.environment, &config.id),
         config,
         deployments: deployments.subscribe(),
@@ -348,6 +358,11 @@ impl Worker {
 
             let store = promoted.remove(name);
             if self.assigned.jobs.contains(name) {
+                let environment = &Environment {
+                    keeps_all_files: self.earlier_texts.get(name)
+                        == Some(&deployment.text_digest()),
+                    ..environment.clone()
+                };
                 let task = Task::start(name, deployment, environment, store, &self.follower);
                 self.tasks.insert(name.clone(), task);
                 crate::container::check_budget(environment.memory.operator(), self.tasks.len());
@@ -496,6 +511,7 @@ impl Task {
     fn should_restart(&self, session_timeout: Duration) -> bool {
         match self.status.phase {
             Phase::Finished => false,
+            Phase::Failed if self.following.as_ref().is_some_and(Following::is_checking) => false,
             Phase::Failed => self.ended.elapsed() > RETRY_PAUSE.max(session_timeout * 2),
             _ => true,
         }

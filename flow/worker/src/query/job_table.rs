@@ -18,6 +18,7 @@ use tokio::sync::{Mutex, OnceCell, mpsc};
 use super::outdated::check_outdated_rows;
 use super::reading::{ATTEMPTS_MAX, End, Reading};
 use super::row_store::{Merge, RowSet, RowStore, Snapshot};
+use super::untyped::Untyped;
 
 /// The metadata that follows the columns of a stored upsert.
 pub(super) const ORIGIN: [(&str, DataType); 2] = [
@@ -71,6 +72,8 @@ pub(super) struct JobTable {
     definition: flow_plan::Table,
     /// The table with the metadata of its records, which has a copy of its own.
     extended: OnceLock<Option<Arc<Self>>>,
+    /// Set if the types were inferred from a sample, which then learns from the records.
+    pub(super) inferred: Option<Arc<Untyped>>,
 }
 
 /// Adds the metadata columns whose names a table does not use.
@@ -126,7 +129,13 @@ impl JobTable {
             copy: Mutex::default(),
             definition,
             extended: OnceLock::new(),
+            inferred: None,
         })
+    }
+
+    pub(super) fn has_definition(&self, table: &flow_plan::Table) -> bool {
+        self.definition.columns == table.columns
+            && self.definition.options.iter().eq(table.options.iter())
     }
 
     pub(super) fn for_query(self: &Arc<Self>, reading: Arc<Reading>) -> Arc<dyn Table> {
@@ -236,7 +245,15 @@ impl JobTable {
             if copy.merge == Merge::Last && partitions > 1 && has_moved_key(&chunk, partitions)? {
                 return Ok(Applied::UntilMovedKey);
             }
-            let rows = self.format.decode(&chunk, &needs, |_| true)?;
+            let rows = self.format.decode(&chunk, &needs, |_| true);
+            match (&self.inferred, &rows) {
+                (Some(inferred), Ok(rows)) => {
+                    inferred.learn(&chunk, rows.iter().map(|it| &it.values[..]), &self.fields)?
+                }
+                (Some(inferred), Err(_)) => inferred.learn_all(&chunk)?,
+                (None, _) => {}
+            }
+            let rows = rows?;
             copy.rows.apply(rows, &self.identity, copy.merge)?;
             copy.applied
                 .ranges

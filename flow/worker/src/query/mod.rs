@@ -99,6 +99,7 @@ impl QueryThreads {
     /// For queries of declared tables, each of which gets `memory_bytes`.
     fn environment(&self, cluster: ClusterConfig, memory_bytes: usize) -> Result<Environment> {
         Ok(Environment {
+            keeps_all_files: false,
             connectors: Default::default(),
             runtime: self.handle.clone(),
             cluster,

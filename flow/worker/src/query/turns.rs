@@ -14,6 +14,8 @@ const STREAMS_MAX: usize = 8;
 /// The locks of tables, and the slots of streaming queries.
 pub(super) struct Turns {
     tables: Mutex<BTreeMap<String, Arc<RwLock<()>>>>,
+    /// `DROP` has it alone, and the statements that create something share it. It is taken before a table's.
+    pub(super) drops: RwLock<()>,
     streams: Arc<Semaphore>,
     /// Makes its transactional ids differ from those of other processes.
     random: RandomState,
@@ -23,6 +25,7 @@ impl Default for Turns {
     fn default() -> Self {
         Self {
             tables: Mutex::default(),
+            drops: RwLock::default(),
             random: RandomState::new(),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         }

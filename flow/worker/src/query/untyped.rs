@@ -85,6 +85,11 @@ impl Untyped {
         lock(&self.unmet).iter().any(|it| it.path[0] == column)
     }
 
+    /// Adds a chunk to the topic's sample.
+    pub(super) fn learn_all(&self, chunk: &Fetched) -> Result<()> {
+        lock(&self.sample).learn(chunk)
+    }
+
     /// Adds a chunk to the topic's sample if its rows have the first value of one of the fields.
     pub(super) fn learn<'a>(
         &self,

@@ -2,10 +2,12 @@
 
 use std::net::TcpListener;
 
-use crate::broker::{BOUNDED, Broker, EARLIEST};
+use thalweg_model::batch::NewRecord;
+
+use crate::broker::{BOUNDED, Broker, EARLIEST, batches, record};
 use crate::connectors::postgres::Postgres;
 use crate::connectors::rig::{PASSWORD, logs};
-use crate::harness::{Process, Workspace, wait_until};
+use crate::harness::{ALLOWED_DIRECTORY, Process, Workspace, wait_until};
 
 const LOGIN: &str =
     "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"alice\"";
@@ -71,11 +73,10 @@ fn a_job_gets_its_passwords_from_the_worker_and_they_are_stored_nowhere() {
     fleet
         .workspace
         .write("plain.sql", script.replace("${{ secrets.DB }}", PASSWORD));
-    logs(
-        &mut fleet.flow("deploy plain.sql --dry-run"),
-        "has a password in option 'password' of table `totals`",
-    );
-    assert!(!fleet.deploy("job.sql", &script).contains("has a password"));
+    fleet
+        .flow("deploy plain.sql")
+        .fails_with("has a password in option 'password' of table `totals`");
+    fleet.deploy("job.sql", &script);
 
     logs(&mut worker, "job 'job' may not use secret 'DB'");
     fleet.workspace.write(
@@ -114,23 +115,23 @@ fn a_job_gets_its_passwords_from_the_worker_and_they_are_stored_nowhere() {
 }
 
 #[test]
-fn a_connector_file_with_a_password_gets_a_warning_and_its_secrets_have_limits() {
+fn a_connector_file_with_a_password_is_refused_and_its_secrets_have_limits() {
     let fleet = Fleet::new("[other]\nDB=x\n");
     let file = |password: &str| {
         format!(
             "meta: {{name: sink, type: sql-sink, topic: t, secrets: [{{name: DB}}]}}\nsql: {{url: 'postgres://app:{password}@127.0.0.1:1/db'}}"
         )
     };
-    assert!(
-        fleet
-            .deploy("sink.yaml", &file("plain"))
-            .contains("has a password in `url`")
-    );
-    assert!(
-        !fleet
-            .deploy("sink.yaml", &file("${{ secrets.DB }}"))
-            .contains("has a password")
-    );
+    fleet.workspace.write("sink.yaml", file("plain"));
+    fleet
+        .flow("deploy sink.yaml")
+        .fails_with("has a password in `url`");
+    fleet
+        .flow("deploy sink.yaml")
+        .fails_with("deploy --allow-password");
+    assert_eq!(fleet.broker.values("_flow-jobs"), [""; 0]);
+    fleet.flow("deploy sink.yaml --allow-password").succeeds();
+    fleet.deploy("sink.yaml", &file("${{ secrets.DB }}"));
     logs(
         &mut fleet.flow("worker --secrets secrets"),
         "job 'sink' may not use secret 'DB'",
@@ -522,4 +523,61 @@ fn a_script_is_planned_although_an_address_is_a_secret() {
         let script = format!("CREATE TABLE t (k INT) WITH ('connector' = {options}); {statement}");
         Workspace::new(&script).flow("check job.sql").succeeds();
     }
+}
+
+#[test]
+fn only_a_job_of_an_earlier_release_reads_files_without_an_allowed_directory() {
+    let fleet = Fleet::new("");
+    fleet.workspace.write("data/a", "line\n");
+    let script = |topic: &str| {
+        format!(
+            "CREATE TABLE files (line STRING) WITH ('connector' = 'filesystem', 'path' = 'data', 'format' = 'raw', 'source.monitor-interval' = '1 s');
+            {} INSERT INTO {topic} SELECT * FROM files",
+            fleet.broker.table(topic, "line STRING", "")
+        )
+    };
+    let store_as_earlier = |name: &str| {
+        let script = serde_json::json!({"file": "job.sql", "text": script(name), "zone": "UTC"});
+        let value =
+            serde_json::json!({"script": script, "revision": 1, "is_paused": false}).to_string();
+        let deployment = NewRecord {
+            key: Some(name.as_bytes()),
+            ..record(&value)
+        };
+        fleet.broker.send(batches("_flow-jobs", 0, [deployment]));
+    };
+    fleet.deploy("fresh.sql", &script("fresh"));
+    store_as_earlier("stored");
+    let mut command = fleet
+        .workspace
+        .command(&format!("worker -b {}", fleet.broker.address));
+    let _worker = Process::spawn(command.env_remove(ALLOWED_DIRECTORY));
+    wait_until("the stored job has read its file", || {
+        fleet.broker.values("stored").len() == 1
+    });
+
+    store_as_earlier("later");
+    for name in ["fresh", "later"] {
+        fleet.shows(name, "--allow-directory");
+        assert_eq!(fleet.broker.values(name), [""; 0]);
+    }
+}
+
+#[test]
+fn the_file_of_client_properties_names_the_cluster() {
+    let (broker, workspace) = (Broker::start(), Workspace::new(""));
+    workspace.write(
+        "job.sql",
+        broker.table("t", "n INT", "") + "INSERT INTO t VALUES (1)",
+    );
+    workspace.write("client", format!("bootstrap.servers={}\n", broker.address));
+    // Without the file's servers, the command would go to the default address.
+    workspace.write("wrong", "bootstrap.servers=a:b\n");
+    workspace
+        .flow("list --command-config wrong")
+        .fails_with("bootstrap.servers: ");
+    workspace
+        .flow("deploy job.sql --command-config client")
+        .succeeds();
+    assert_eq!(broker.values("_flow-jobs").len(), 1);
 }

@@ -16,6 +16,9 @@ pub(crate) const FREE_QUERY_PORTS: [(&str, &str); 2] = [
     ("THALWEG_FLOW_ARROW", "127.0.0.1:0"),
 ];
 
+/// A worker may use the directories of the tests, unless a test removes this variable.
+pub(crate) const ALLOWED_DIRECTORY: &str = "THALWEG_FLOW_ALLOW_DIRECTORY";
+
 const PAUSE_MIN: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -182,6 +185,7 @@ impl Workspace {
             .env_clear()
             .envs(FREE_QUERY_PORTS)
             .env("TZ", "UTC")
+            .env(ALLOWED_DIRECTORY, std::env::temp_dir())
             .env("TMPDIR", self.0.path());
         command
     }

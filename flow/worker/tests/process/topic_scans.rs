@@ -401,7 +401,7 @@ fn narrowed_scans_equal_full_ones_in_a_compacted_topic() {
         records = stored(&broker, "t");
         BTreeSet::from_iter(records.iter().map(|it| &it.key)).len() == records.len()
     });
-    compare(&broker, "t", &records, rng);
+    compare(&broker, "topics.t", &records, rng);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! What the registry calls for tables of `mysql-cdc` and `postgres-cdc`.
 
 use flow_connector_api::table::{
-    Capabilities, ConsoleAccess, Context, Output, Source, TableConnector,
+    Capabilities, ConsoleAccess, Context, Output, Source, TableConnector, wait,
 };
 use flow_model::{Changelog, DataType, Options};
 use flow_plan::{Plan, Table};
@@ -100,5 +100,9 @@ impl TableConnector for CdcConnector {
 
     fn leftover(&self, name: &str, job: &str) -> Option<String> {
         (name == POSTGRES).then(|| PostgresCapture::leftover(job))
+    }
+
+    fn release(&self, options: &Options, job: &str) -> Result<()> {
+        Ok(wait(super::options::postgres(options)?.release(job))?)
     }
 }

@@ -320,7 +320,7 @@ fn mysql_start(options: &Options, mode: &str) -> Result<MySqlStart, String> {
     })
 }
 
-fn postgres(options: &Options) -> Result<PostgresCapture, String> {
+pub(super) fn postgres(options: &Options) -> Result<PostgresCapture, String> {
     let host = options
         .required("hostname")?
         .trim()

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use flow_cdc::debezium::{BinaryMode, DecimalMode, Modes};
-use flow_connector_api::sink::{Batch, Batching, Deletions, Sink, Writer};
+use flow_connector_api::sink::{Batch, Batching, Deletions, Sink, TableRows, Writer};
 use flow_connector_api::values::{Span, Text};
 use flow_connector_api::{Backoff, Context, Endpoint, Error, Result};
 use serde::Deserialize;
@@ -216,6 +216,10 @@ impl Endpoint for Sql {
 
 #[async_trait(?Send)]
 impl Sink for Sql {
+    fn table_rows(&self) -> Option<TableRows> {
+        Some(TableRows::Events)
+    }
+
     async fn open<'a>(&'a self, context: &'a Context) -> Result<Box<dyn Writer + 'a>> {
         let url = context.resolve(&self.url)?;
         let hints = Hints {
@@ -252,6 +256,10 @@ impl Endpoint for DuckDb {
 
 #[async_trait(?Send)]
 impl Sink for DuckDb {
+    fn table_rows(&self) -> Option<TableRows> {
+        Some(TableRows::Events)
+    }
+
     async fn open<'a>(&'a self, context: &'a Context) -> Result<Box<dyn Writer + 'a>> {
         let database = Embedded::<duckdb::DuckDb>::open(&context.resolve(&self.url)?)?;
         let hints = Hints {

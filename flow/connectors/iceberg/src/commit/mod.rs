@@ -18,6 +18,9 @@ pub(crate) use draft::{Draft, new_snapshot_id};
 pub(crate) use inventory::LiveFile;
 pub(crate) use manifests::{check_spec, read_entries, read_list};
 pub use progress::Offsets;
-pub(crate) use progress::{ancestors, has_other_writers, progress_corrections, writers_ending_in};
+pub(crate) use progress::{
+    EarlierTopics, ancestors, earlier_topics, has_other_writers, progress_corrections,
+    writers_ending_in,
+};
 pub(crate) use properties::Properties;
 pub(crate) use tiers::worth_merging;

@@ -84,6 +84,50 @@ pub(crate) fn has_other_writers(metadata: &TableMetadata, writer_id: &str) -> bo
         || !(is_complete || properties.contains_key(MAINTENANCE))
 }
 
+/// Which rows of a table are from deleted topics that had the name of a writer's topic.
+pub(crate) enum EarlierTopics {
+    None,
+    SomeRows,
+    AllRows,
+}
+
+/// Looks at the ids of a table's writers, each of which ends with the name and the id of its topic.
+pub(crate) fn earlier_topics(
+    metadata: &TableMetadata,
+    writer_id: &str,
+    topic: &str,
+) -> EarlierTopics {
+    let (own, suffix) = (writer_id.rsplit('.').next(), format!(".{topic}"));
+    // The id of the topic, for a writer of one with this name.
+    let id_of = |key: &'_ String| {
+        let (writer, id) = key.strip_prefix(KEY_PREFIX)?.rsplit_once('.')?;
+        writer.ends_with(&suffix).then(|| id.to_owned())
+    };
+    let writers = || {
+        metadata
+            .properties()
+            .keys()
+            .filter(|it| it.starts_with(KEY_PREFIX))
+    };
+    let is_foreign = |snapshot: &SnapshotRef| {
+        let summary = snapshot.summary();
+        matches!(summary.operation, Operation::Append | Operation::Overwrite)
+            && !summary
+                .additional_properties
+                .keys()
+                .any(|it| id_of(it).is_some())
+    };
+    if writers().filter_map(id_of).all(|it| Some(&*it) == own) {
+        EarlierTopics::None
+    } else if writers().any(|it| id_of(it).is_none())
+        || ancestors(metadata, metadata.current_snapshot_id()).any(is_foreign)
+    {
+        EarlierTopics::SomeRows
+    } else {
+        EarlierTopics::AllRows
+    }
+}
+
 /// The updates that make each writer's property agree with the history. A rollback changes no
 /// property, so an expiry without them would make the undone commits of an idle writer count again,
 /// and would remove the proof that the table has the others.

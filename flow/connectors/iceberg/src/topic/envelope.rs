@@ -131,7 +131,7 @@ impl<'a> EnvelopeReader<'a> {
 
         let key = record.key.as_deref().map(|it| unwrapped(parse_json(it)?));
         let key = key
-            .filter(|it| it.is_ok() || self.section.key.is_empty())
+            .filter(|it| it.is_ok() || self.section.key().is_empty())
             .transpose();
         let new_key = header(record, NEW_KEY).and_then(|it| unwrapped(parse_json(it).ok()?).ok());
         let envelope = Envelope {
@@ -180,7 +180,7 @@ impl<'a> EnvelopeReader<'a> {
         let key = record
             .key
             .as_deref()
-            .filter(|it| it.starts_with(&[0]) || self.section.key.is_empty());
+            .filter(|it| it.starts_with(&[0]) || self.section.key().is_empty());
         let key = key.map(|it| schemas.decode(it)).transpose()?;
         let envelope = Envelope {
             op: members.get("op").as_str(),
@@ -231,7 +231,10 @@ impl<'a> EnvelopeReader<'a> {
 
     /// Whether the table's key is the one by which the topic is compacted.
     fn is_table_key(&self, key: Option<&Input<'_>>) -> bool {
-        let (names, chosen) = (key.map(Input::names).unwrap_or_default(), &self.section.key);
+        let (names, chosen) = (
+            key.map(Input::names).unwrap_or_default(),
+            self.section.key(),
+        );
         chosen.is_empty()
             || (names.len() == chosen.len() && chosen.iter().all(|it| names.contains(it)))
     }
@@ -315,7 +318,7 @@ impl<'a> EnvelopeReader<'a> {
 
     /// Unless the connector names a key, it is that of the records, and it must not change.
     fn check_key(&self, target: &mut Target, key: Option<&Input<'_>>) -> Result<()> {
-        if !self.section.key.is_empty() {
+        if !self.section.key().is_empty() {
             return Ok(());
         }
         let mut names = key.map(Input::names).unwrap_or_default();

@@ -10,6 +10,7 @@ mod json;
 mod origin;
 mod plan;
 mod registered;
+mod replacement;
 mod scalar;
 mod shortcut;
 mod sink;

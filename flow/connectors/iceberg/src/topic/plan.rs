@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use flow_connector_api::table_sink::TableSink;
-use flow_model::Options;
+use flow_model::{Field, Options};
 use iceberg::TableIdent;
 use iceberg::spec::NestedFieldRef;
 
@@ -21,6 +21,8 @@ pub(super) struct Plan {
     pub(super) properties: HashMap<String, String>,
     /// Whether records are Debezium's changes. The table then has only the source's columns.
     pub(super) has_envelopes: bool,
+    /// The columns of the table that the topic holds, if the brokers have its definition.
+    pub(super) stored: Option<Vec<Field>>,
 }
 
 /// Finds the mistakes that take no secret and no connection to find.
@@ -69,6 +71,7 @@ impl Plan {
             partitioning: Option::<Result<_, _>>::transpose(partitioning)?,
             properties,
             has_envelopes: section.format.is_debezium(),
+            stored: section.stored.as_ref().map(|it| it.columns.clone()),
         })
     }
 }

@@ -8,6 +8,7 @@ use flow_connector_api::table_sink::{RecordFormat, TableSink};
 use flow_connector_api::{Context, Error, Record, Result, external_name};
 use flow_format::Registry;
 use flow_kafka::reconcile::Obstacle;
+use flow_kafka::table::CHANGES_HEADER;
 use flow_model::{DataType, Field, Value};
 use iceberg::spec::Type;
 use serde::Serialize;
@@ -30,6 +31,7 @@ use crate::write::{Arrival, Settings, TableWriter};
 /// An open `iceberg-sink`. After any error but [`Rejected`](Error::Rejected), it is dropped.
 pub struct TopicSink<'a> {
     format: RecordFormat,
+    awaits_key: bool,
     target: Target,
     schemas: Schemas,
     envelopes: EnvelopeReader<'a>,
@@ -46,6 +48,20 @@ fn topic_suffix(context: &Context) -> String {
     format!(".{}.{}", context.topic, context.topic_id)
 }
 
+/// Returns the row that a record's key names. In a table with a stored definition, NULL is a key too.
+fn whole_key(writer: &TableWriter, key: &Input<'_>, is_stored: bool) -> Result<Option<Vec<Value>>> {
+    let (columns, names) = (writer.schema().as_struct().fields(), key.names());
+    let is_named = |at: &usize| names.iter().any(|it| *it == columns[*at].name);
+    if !is_stored || !writer.key().iter().all(is_named) {
+        return key_row(writer, Some(key));
+    }
+    let mut row = vec![Value::Null; columns.len()];
+    for at in writer.key() {
+        row[*at] = key.get(&columns[*at]).map_err(Error::Rejected)?;
+    }
+    Ok(Some(row))
+}
+
 impl<'a> TopicSink<'a> {
     /// Loads the table if it exists.
     pub async fn open(
@@ -58,11 +74,18 @@ impl<'a> TopicSink<'a> {
         let settings = Settings {
             writer_id: format!("{}{}", external_name(&context.name), topic_suffix(context)),
             memory_bytes,
-            key: section.key.clone(),
+            key: section.key().to_vec(),
         };
         Ok(Self {
             format: section.format,
-            target: Target::open(Catalog::new(&config)?, Plan::new(section)?, settings).await?,
+            awaits_key: section.awaits_key,
+            target: Target::open(
+                Catalog::new(&config)?,
+                Plan::new(section)?,
+                settings,
+                &context.topic,
+            )
+            .await?,
             schemas: Schemas::new(registry),
             envelopes: EnvelopeReader::new(section, context),
             shortcut: Shortcut::default(),
@@ -75,6 +98,14 @@ impl<'a> TopicSink<'a> {
     /// Returns the table's writer, or `None` until the table exists.
     pub fn writer(&mut self) -> Option<&mut TableWriter> {
         self.target.writer.as_mut()
+    }
+
+    /// Whether the next commit replaces the rows of an earlier topic of the same name.
+    pub(crate) fn replaces_rows(&self) -> bool {
+        self.target
+            .writer
+            .as_ref()
+            .is_some_and(TableWriter::is_truncated)
     }
 
     /// The jobs that have written the connector's topic to the table, each with its offsets.
@@ -123,6 +154,10 @@ impl<'a> TopicSink<'a> {
 
     /// Returns whether the record changes the table.
     pub async fn stage(&mut self, record: &Record, origin: Origin<'_>) -> Result<bool> {
+        if self.awaits_key && record.headers.iter().any(|it| it.0 == CHANGES_HEADER) {
+            let cause = "the topic has the changes of a table, but no definition that tells its key; `key` names it";
+            return Err(Error::Unavailable(cause.to_owned()));
+        }
         let arrival = (!origin.is_only_partition).then_some(Arrival {
             partition: origin.partition,
             timestamp: record.timestamp.unwrap_or(i64::MIN),
@@ -256,6 +291,7 @@ impl<'a> TopicSink<'a> {
 
     /// The key of a record as a row with only the key columns, and the number of its fields.
     fn row_named_by(&mut self, key: Option<&[u8]>) -> Result<(Vec<Value>, usize)> {
+        let is_stored = self.target.has_stored_key();
         let writer = self.target.created();
         let columns = writer.schema().as_struct().fields();
         let only = |at: usize, value| Some([vec![Value::Null; at], vec![value]].concat());
@@ -269,12 +305,12 @@ impl<'a> TopicSink<'a> {
                     (&[at], [value]) if decoded.shape.fields[0].name == "value" => {
                         only(at, value.clone())
                     }
-                    _ => key_row(writer, Some(&Input::Typed(TypedRow::of(&decoded))))?,
+                    _ => whole_key(writer, &Input::Typed(TypedRow::of(&decoded)), is_stored)?,
                 }
             }
             (Some(key), _) if let Ok(members) = parse_json(key).and_then(unwrapped) => {
                 width = members.0.len();
-                key_row(writer, Some(&Input::plain(members)))?
+                whole_key(writer, &Input::plain(members), is_stored)?
             }
             (Some(key), &[at]) if let Ok(text) = str::from_utf8(key) => {
                 let text = parse_json(key).unwrap_or_else(|_| text.to_owned());

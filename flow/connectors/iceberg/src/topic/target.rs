@@ -12,6 +12,7 @@ use super::inference::{allow_fractions, new_columns};
 use super::input::{Input, JsonRow, TypedRow, parse_json};
 use super::json::{read_column, read_row};
 use super::plan::Plan;
+use super::replacement::replace_earlier_rows;
 use crate::catalog::Catalog;
 use crate::commit::has_other_writers;
 use crate::schema::{columns_of, evolve, list_of, new_schema, optional, struct_of};
@@ -64,9 +65,26 @@ fn origin_column() -> NestedFieldRef {
 }
 
 impl Target {
-    pub(super) async fn open(catalog: Catalog, plan: Plan, settings: Settings) -> Result<Self> {
-        let mut writer =
-            TableWriter::open(catalog.clone(), plan.ident.clone(), settings.clone()).await?;
+    pub(super) async fn open(
+        catalog: Catalog,
+        plan: Plan,
+        settings: Settings,
+        topic: &str,
+    ) -> Result<Self> {
+        // A table that is replaced may lack the new key.
+        let unkeyed = Settings {
+            key: Vec::new(),
+            ..settings.clone()
+        };
+        let mut writer = TableWriter::open(catalog.clone(), plan.ident.clone(), unkeyed).await?;
+        if let Some(writer) = &mut writer {
+            if let Some(fields) = &plan.stored
+                && writer.offsets().is_empty()
+            {
+                replace_earlier_rows(writer, fields, &settings, topic)?;
+            }
+            writer.set_key(&settings.key)?;
+        }
         if let Some(writer) = &mut writer {
             let evolved = writer.evolved(&plan.declared);
             writer.adopt(evolved.map_err(|cause| format!("`columns`: {cause}"))?)?;
@@ -80,6 +98,11 @@ impl Target {
             order: TruncationOrder::default(),
             described: None,
         })
+    }
+
+    /// Whether the key is that of a table with a stored definition.
+    pub(super) fn has_stored_key(&self) -> bool {
+        self.plan.stored.is_some()
     }
 
     pub(super) fn set_arrival(&mut self, arrival: Option<Arrival>) {
@@ -274,7 +297,11 @@ impl Target {
             None if plan.has_envelopes || !key.is_empty() => Vec::new(),
             None => vec![format!("day({ORIGIN}.timestamp)").parse()?],
         };
-        let new = new_schema(&columns, key).and_then(|schema| {
+        // Iceberg's identifier fields cannot be NULL, as the key of a group can.
+        let mut stored = plan.stored.iter().flatten();
+        let may_be_null = stored.any(|it| it.nullable && key.contains(&it.name));
+        let identifiers = if may_be_null { &[][..] } else { key };
+        let new = new_schema(&columns, identifiers).and_then(|schema| {
             creation(
                 plan.ident.name(),
                 schema,

@@ -127,6 +127,14 @@ pub async fn write_topic(
     if let Some(writer) = sink.writer() {
         Box::pin(writer.confirm_offsets(|doubt| context.gap(doubt))).await?;
     }
+    // Without a record, no commit would ever remove the rows of an earlier topic.
+    if sink.replaces_rows()
+        && list_offsets(&client, &context.topic, &reader.starts, OffsetAt::Latest).await?
+            == reader.starts
+        && let Some(writer) = sink.writer()
+    {
+        Box::pin(writer.commit(reader.starts.clone())).await?;
+    }
     let stored = sink
         .writer()
         .map(|writer| writer.offsets().clone())
@@ -213,7 +221,7 @@ pub async fn write_topic(
 }
 
 fn has_upserts(section: &TableSink) -> bool {
-    section.format.is_debezium() || !section.key.is_empty()
+    section.format.is_debezium() || !section.key().is_empty()
 }
 
 impl Drain<'_, '_> {
@@ -357,7 +365,7 @@ impl Drain<'_, '_> {
             }
             self.runtime.job.count_input();
             self.compaction.history.holes.has_other_rows |=
-                input.key.is_none() && !self.section.key.is_empty();
+                input.key.is_none() && !self.section.key().is_empty();
             if !has_transforms {
                 self.stage_record(place, input, &polled.records[at + 1..])
                     .await?;

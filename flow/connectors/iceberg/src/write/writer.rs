@@ -273,6 +273,10 @@ impl TableWriter {
         self.upserts.iter_mut().for_each(Upserts::clear);
     }
 
+    pub(crate) fn is_truncated(&self) -> bool {
+        self.is_truncated
+    }
+
     pub(crate) fn put(&mut self, mut row: Vec<Value>) -> Result<()> {
         self.check_row(&mut row, &[]).map_err(Error::Rejected)?;
         let Some(upserts) = &mut self.upserts else {

@@ -18,7 +18,7 @@ pub struct KafkaConnector;
 
 impl KafkaConnector {
     /// Opens the sink of a table outside a job.
-    pub fn sink(table: &Table, context: &Context) -> Result<impl Sink + use<>> {
+    pub fn sink(table: &Table, context: &Context) -> Result<KafkaSink> {
         KafkaSink::open(table, context)
     }
 }

@@ -153,8 +153,8 @@ impl Layout {
                 "'upsert-kafka' needs an insert-only value format, which '{name}' is not"
             ));
         }
-        if has_row_per_record && (is_upsert || format.changelog() != Changelog::Append) {
-            return Err(format!("'{ROW_PER_RECORD}' needs a table without updates"));
+        if has_row_per_record && format.changelog() != Changelog::Append {
+            return Err(format!("'{ROW_PER_RECORD}' needs a format without updates"));
         }
         Ok(Self {
             key,

@@ -41,11 +41,13 @@ use thalweg_model::check_topic_name;
 
 pub use change_events::{ChangeReader, Changes};
 pub use connector::KafkaConnector;
-pub use rows::TableFormat;
+pub use rows::{RowReader, TableFormat};
+pub use sink::KafkaSink;
 
 use crate::client::{TRANSACTION_TIMEOUT_KEY, parse_transaction_timeout};
 use layout::{Layout, Metadata};
 use scan::Scan;
+pub use writer::NEEDS_TOPIC;
 use writer::WriterOptions;
 
 const PLAIN: &str = "kafka";

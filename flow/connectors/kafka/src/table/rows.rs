@@ -4,8 +4,9 @@ use flow_model::column::Column;
 use flow_model::{Changelog, Need, Row};
 use flow_plan::Table;
 use flow_state::{Error, Result};
-use thalweg_client::Fetched;
-use thalweg_model::batch::Record;
+use thalweg_client::{Fetched, TopicPartition};
+use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord, Record};
+use thalweg_model::{LeaderEpoch, Offset, Timestamp};
 
 use super::decoder::{Entry, RecordDecoder};
 use super::layout::Layout;
@@ -96,6 +97,52 @@ impl TableFormat {
     }
 }
 
+/// Decodes single records of a table.
+pub struct RowReader(RecordDecoder);
+
+impl RowReader {
+    /// Creates a reader of all columns.
+    pub fn new(format: &TableFormat) -> Self {
+        Self(RecordDecoder::new(
+            &format.0,
+            &vec![Need::All; format.0.width],
+        ))
+    }
+
+    /// Returns the changes in a record. The inner error says why it is a bad one.
+    pub fn read(
+        &mut self,
+        record: &flow_connector_api::Record,
+    ) -> Result<Result<Vec<Row>, String>> {
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        let headers = record.headers.iter();
+        builder.push(&NewRecord {
+            timestamp: Timestamp(record.timestamp.unwrap_or_default()),
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &Vec::from_iter(headers.map(|(key, value)| (&key[..], value.as_deref()))),
+        });
+        let batch = builder.finish().expect("it has a record");
+        let fetched = Fetched {
+            partition: TopicPartition::new("", 0),
+            batches: vec![batch.assign(Offset::new(0), LeaderEpoch::ZERO)],
+            offset: 0,
+            next_offset: 1,
+            end_offset: 1,
+        };
+        let mut rows = Ok(Vec::new());
+        for_each_batch(&fetched, |entries| {
+            let mut decoded = self.0.decode(&fetched.partition, &entries)?;
+            rows = decoded
+                .rejected
+                .pop()
+                .map_or(Ok(decoded.rows), |it| Err(it.1));
+            Ok(())
+        })?;
+        Ok(rows)
+    }
+}
+
 /// Visits the records between the two positions of `fetched`, batch by batch.
 pub(super) fn for_each_batch(
     fetched: &Fetched,
@@ -126,9 +173,6 @@ pub(super) fn for_each_batch(
 mod tests {
     use flow_connector_api::table::declare;
     use flow_model::{DataType, Kind, Value};
-    use thalweg_client::TopicPartition;
-    use thalweg_model::batch::{BatchBuilder, BatchOptions, NewRecord};
-    use thalweg_model::{LeaderEpoch, Offset};
 
     use super::*;
 
@@ -148,7 +192,7 @@ mod tests {
         let mut writer = BatchBuilder::new(BatchOptions::default());
         for value in [Some(&br#"{"n":7}"#[..]), None] {
             writer.push(&NewRecord {
-                timestamp: thalweg_model::Timestamp(0),
+                timestamp: Timestamp(0),
                 key: Some(b"a"),
                 value,
                 headers: &[],

@@ -171,7 +171,7 @@ impl Destinations {
 }
 
 /// The sink of a `kafka` or `upsert-kafka` table.
-pub(crate) struct KafkaSink {
+pub struct KafkaSink {
     layout: Layout,
     encoder: RecordEncoder,
     /// Keeps its memory from one write to the next.
@@ -223,6 +223,43 @@ impl KafkaSink {
                 && table.changelog()? != Changelog::Append,
             layout: table.layout,
         })
+    }
+
+    /// Writes a row in place of an `earlier` record, of which it keeps all but the `changed` columns.
+    pub fn replace(
+        &mut self,
+        earlier: &flow_connector_api::Record,
+        row: Row,
+        changed: &[&str],
+    ) -> Result<()> {
+        let part = &self.layout.value;
+        let values = Vec::from_iter(part.columns.iter().map(|at| row.values[*at].clone()));
+        let mut records = Records::default();
+        self.encoder.encode(&mut [row], &mut records)?;
+        let [key, own] =
+            <[Span; 2]>::from(records.spans.remove(0)).map(|span| Some(&records.buffer[span?]));
+        let amend = |(earlier, own)| part.format.amend(earlier, own, &values, changed);
+        let value = earlier.value.as_deref().zip(own).map(amend).transpose();
+        let value = value.map_err(|cause| {
+            format!(
+                "cannot change the record at offset {}: {cause}",
+                earlier.offset.unwrap_or_default()
+            )
+        })?;
+
+        let kept = earlier.headers.iter().filter(|it| it.0 != CHANGES_HEADER);
+        let mut headers = Vec::from_iter(kept.map(|(name, value)| (&name[..], value.as_deref())));
+        headers.extend(
+            self.marks_changes
+                .then_some((CHANGES_HEADER, Some(&b""[..]))),
+        );
+        self.destinations.writer(None)?.push_borrowed(&NewRecord {
+            timestamp: Timestamp(clock::now_ms()),
+            key,
+            value: value.as_deref().or(own),
+            headers: &headers,
+        });
+        Ok(())
     }
 
     /// Moves the records into the batches of their partitions.

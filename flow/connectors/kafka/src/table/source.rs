@@ -638,7 +638,7 @@ impl KafkaSource {
             self.bad_offset = record.offset;
             if is_captured_row && record.key.is_some() {
                 let offset = record.offset.unwrap_or_default();
-                let remedy = "Correct or delete that row in its database, and the job goes on at its next attempt";
+                let remedy = "A view follows a wider type by itself. Correct or delete that row in its database only if its value is wrong, and the job goes on at its next attempt";
                 return Err(format!(
                     "{partition} offset {offset}: {cause}. {remedy}. {CAPTURE_AGAIN}"
                 )

@@ -11,11 +11,15 @@ use tokio::runtime::Handle;
 
 use crate::client::{self as kafka, Spread, TopicWriter};
 
+/// The option with which a sink fails if its topic does not exist.
+pub const NEEDS_TOPIC: &str = "sink.needs-topic";
+
 /// The validated options for writing a table.
 #[derive(Clone, Copy)]
 pub(super) struct WriterOptions {
     topic: kafka::WriterOptions,
     spread: Spread,
+    needs_topic: bool,
 }
 
 impl WriterOptions {
@@ -41,10 +45,12 @@ impl WriterOptions {
                 "round-robin" => Spread::RoundRobin,
                 _ => Spread::Sticky,
             },
+            needs_topic: options.flag(NEEDS_TOPIC, false)?,
         })
     }
 
-    /// Creates the topic with `configs` and the broker's defaults if it does not exist.
+    /// Creates the topic with `configs` and the broker's defaults if it does not exist, unless the
+    /// table [needs it](NEEDS_TOPIC).
     pub(super) fn open(
         self,
         runtime: &Handle,
@@ -52,12 +58,17 @@ impl WriterOptions {
         name: &str,
         configs: &[(&str, &str)],
     ) -> Result<TopicWriter> {
-        let topic = runtime.block_on(client.ensure_topic(&NewTopic {
-            name,
-            partitions: None,
-            replication_factor: None,
-            configs,
-        }))?;
+        let topic = match self.needs_topic {
+            true => runtime
+                .block_on(client.find_topic(name))?
+                .ok_or_else(|| format!("topic '{name}' does not exist"))?,
+            false => runtime.block_on(client.ensure_topic(&NewTopic {
+                name,
+                partitions: None,
+                replication_factor: None,
+                configs,
+            }))?,
+        };
         let writer = runtime.block_on(TopicWriter::for_topic(client, &topic, self.topic))?;
         Ok(writer.spread(self.spread, fastrand::u16(..)))
     }

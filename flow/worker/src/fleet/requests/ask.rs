@@ -28,7 +28,9 @@ pub(crate) async fn ask<T: DeserializeOwned>(
     work: Work,
     lack: impl Display,
 ) -> Result<T> {
-    tracing::info!("asking a worker, because this process lacks the secrets of job '{job}'");
+    tracing::info!(
+        "asking a worker, because this process lacks the secrets of job '{job}' or cannot reach its servers"
+    );
     let mut exchange = Exchange {
         registry: Registry::new(Arc::clone(client)),
         key: format!("{job}{KEY_INFIX}{}", fastrand::u64(..)),

@@ -22,6 +22,8 @@ pub(crate) enum Work {
     PlanReset { script: Script, flags: ChangeFlags },
     /// The result is the statement that declares the table, or null.
     FindIcebergTable { options: BTreeMap<String, String> },
+    /// Removes what a deleted job has created in other systems. The result says whether it has.
+    Release { script: Script },
 }
 
 impl Work {
@@ -41,6 +43,7 @@ impl Work {
                 let reset = Reset::new(&job, &home.client, &home.config).await?;
                 json!(ResetRecord::of(reset))
             }
+            Self::Release { script } => script.release(job).await?.into(),
             Self::FindIcebergTable { options } => {
                 iceberg_declaration(&options.into_iter().collect(), Some(job))
                     .map_err(|it| it.1)?

@@ -24,7 +24,7 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE_MS_MAX: u64 = 200;
 
-type Batches = Vec<(TopicPartition, Batch)>;
+pub(super) type Batches = Vec<(TopicPartition, Batch)>;
 
 /// Whether a key of the `own` batches has another record from `start` on, and before them.
 async fn is_overtaken(

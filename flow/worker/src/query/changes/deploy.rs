@@ -69,7 +69,10 @@ impl Change {
         self.authorize(Needs::of(DEPLOY_JOB, table).deployment())
             .await?;
         let lock = self.shared.cached.turns.of_table(table);
-        let turn = lock.write().await;
+        let turn = (
+            self.shared.cached.turns.drops.read().await,
+            lock.write().await,
+        );
         let mut registry = self.registry().await?;
         let deployed = Deployed::read(&registry).await?;
         let owner = deployed.owner(table);
@@ -90,13 +93,12 @@ impl Change {
         // State of this name without a deployment may belong to any job of `run`.
         new.replaces &= owner.is_some();
         let (job, mut proposal) = self.propose(&registry, &new, name).await?;
-        // A view always equals its query. The consumers of a table must get no row twice.
         let has_outdated_rows = owner
             .as_ref()
             .is_some_and(|it| changes_appended_rows(&it.plan, &job.plan));
-        let starts_over = owner.is_some()
-            && (proposal.plan.needs_new_table || (new.is_view && has_outdated_rows));
-        if starts_over && new.is_view {
+        let needs_new_table = owner.is_some() && proposal.plan.needs_new_table;
+        let starts_over = needs_new_table || has_outdated_rows;
+        if starts_over && (new.is_view || !needs_new_table) {
             let topic = job.plan.sinks[0].table.options.required("topic")?;
             self.authorize(Needs::of(DEPLOY_JOB, name).topic(&[Operation::Delete], topic))
                 .await?;
@@ -115,9 +117,8 @@ impl Change {
                 return Err(format!("{refusal}\nTo pass a flag, save the statement as {name}.sql, and run `{} deploy {name}.sql`", program()).into());
             }
             Some(refusal) => return Err(refusal.into()),
-            None if has_outdated_rows && !starts_over => proposal.plan.warnings.push(format!(
-                "`{table}` is append-only, so it keeps the rows of the previous query; DROP TABLE and CREATE TABLE compute all rows again"
-            )),
+            // The old rows are deleted before the worker computes the new ones.
+            None if starts_over => self.try_out(table, Plan::clone(&job.plan)).await?,
             None => {}
         }
         proposal
@@ -201,9 +202,12 @@ impl Change {
         let mut script = self
             .shared
             .script(&format!("{name}.sql"), new.script.clone());
-        let mut job = script.resolve(None, Some(name), Purpose::DEPLOY, None, || {
-            Ok(Arc::clone(catalog))
-        })?;
+        let purpose = Purpose {
+            is_replacement: new.replaces,
+            ..Purpose::DEPLOY
+        };
+        let mut job =
+            script.resolve(None, Some(name), purpose, None, || Ok(Arc::clone(catalog)))?;
         if new.replaces
             && let Some(current) =
                 script.with_current_inputs(&job, catalog, Some(&Trouble::Replacement))?
@@ -213,19 +217,16 @@ impl Change {
         // In a new statement, `*` has the columns of today.
         if new.replaces && new.script.contains('*') {
             let mut current = script.clone();
-            let planned = current.resolve(
-                None,
-                Some(name),
-                Purpose::DEPLOY.resetting(true),
-                None,
-                || Ok(Arc::clone(catalog)),
-            );
+            let planned = current.resolve(None, Some(name), purpose.resetting(true), None, || {
+                Ok(Arc::clone(catalog))
+            });
             let width = |job: &Job| job.plan.sinks[0].table.columns.len();
             if let Some(wider) = planned.ok().filter(|it| width(it) > width(&job)) {
                 (job, script) = (wider, current);
             }
         }
         job.check_deployable(&script.file)?;
+        job.check_passwords(&script.text)?;
         // `OR REPLACE` is the consent to give up the state of the previous query.
         job.change = ChangeFlags {
             allow_drop: new.replaces,

@@ -5,11 +5,12 @@ use flow_runtime::catalog::created::CreatedTopic;
 use flow_runtime::catalog::{self, TOPICS_SCHEMA};
 use flow_sql::{DroppedTable, TableKind};
 use flow_state::Result;
-use flow_state::names::program;
+use flow_state::names::{jobs_topic, program};
 use thalweg_model::acl::Operation;
 
 use super::usage::Deployed;
 use super::{Change, Needs};
+use crate::fleet::leftovers;
 use crate::fleet::registry::Registry;
 
 fn kept(topic: &str) -> String {
@@ -44,6 +45,9 @@ impl Change {
         {
             return self.skip_if(true, missing).map(|()| tag);
         }
+        let turns = &self.shared.cached.turns;
+        let lock = turns.of_table(name);
+        let _turn = (turns.drops.write().await, lock.write().await);
         let (mut registry, cluster) = (self.registry().await?, &self.shared.catalog.cluster);
         let deployed = Deployed::with_views(&registry).await?;
         let owner = deployed
@@ -135,21 +139,17 @@ impl Change {
                 .await?;
         }
         for (job, topic) in all {
-            self.delete(&mut registry, &deployed, job, topic).await?;
+            self.delete(&mut registry, job, topic).await?;
         }
         Ok(tag)
     }
 
-    async fn delete(
-        &self,
-        registry: &mut Registry,
-        deployed: &Deployed,
-        job: Option<&str>,
-        topic: &str,
-    ) -> Result<()> {
+    async fn delete(&self, registry: &mut Registry, job: Option<&str>, topic: &str) -> Result<()> {
         let cluster = &self.shared.catalog.cluster;
         if let Some(job) = job {
-            if let Some(leftover) = deployed.leftover(job) {
+            if let Some(deployment) = registry.read(jobs_topic()).await?.get(job)?
+                && let Some(leftover) = leftovers::remove(registry, job, deployment).await?
+            {
                 self.notice(format!("warning: {leftover}"));
             }
             registry.delete(job, false).await?;

@@ -1,16 +1,18 @@
 //! `INSERT … VALUES`, which runs in this process as a job without stored state.
 
 use flow_kafka::table as kafka;
+use flow_plan::Column;
+use flow_query::{Error, Insertion};
 use flow_runtime::catalog;
 use flow_runtime::runner::RunningJob;
 use flow_sql::NewRows;
 use flow_state::Result;
 use thalweg_model::acl::Operation;
 
-use super::{Change, Needs, Origin, confine};
+use super::{Change, Failure, Needs, Origin, confine};
 
 impl Change {
-    pub(super) async fn insert(&self, rows: NewRows) -> Result<String> {
+    pub(super) async fn insert(&self, rows: NewRows) -> Result<String, Failure> {
         let (mut plan, cluster) = (*rows.plan, &self.shared.catalog.cluster);
         for sink in &mut plan.sinks {
             // Like a query, it has no changelog, and is not restarted after an outage.
@@ -24,12 +26,13 @@ impl Change {
         let mut job = self
             .shared
             .script("INSERT", String::new())
-            .job(plan, Some("insert"))?;
+            .job(plan, Some("insert"))
+            .map_err(flow_state::Error::from)?;
         job.memory = None;
 
         if self.shared.origin != Origin::Shell {
             if rows.is_declared {
-                return Err("here, INSERT takes only a table of the cluster, without a declaration or a hint".to_owned().into());
+                return Err(Error::invalid("here, INSERT takes only a table of the cluster, without a declaration or a hint").into());
             }
             let topics = confine::check(&job, cluster).await?.writes;
             let needs = Needs::of("Insert", &job.plan.sinks[0].table.name);
@@ -42,16 +45,47 @@ impl Change {
         }
 
         if !rows.is_declared {
-            let topic = job.plan.sinks[0].table.options.required("topic")?;
+            let table = &job.plan.sinks[0].table;
+            let topic = table.options.required("topic").map_err(Error::invalid)?;
             let (_, tables) = catalog::readable(self.shared.catalog.client().await?).await?;
             let mut results = tables
                 .iter()
                 .filter(|it| !it.is_standalone && it.published.owns_topic());
             if let Some(result) = results.find(|it| it.published.topic() == Some(topic)) {
-                return Err(
-                    format!("topic '{topic}' holds the results of job '{}'", result.job).into(),
-                );
+                let cause = format!("topic '{topic}' holds the results of job '{}'", result.job);
+                return Err(Error::invalid(cause).into());
             }
+            let own = tables
+                .iter()
+                .find(|it| it.is_standalone && it.name == topic);
+            if let Some(own) = own.filter(|_| !table.primary_key.is_empty()) {
+                return self
+                    .insert_keyed(
+                        job,
+                        (&own.job, &own.name),
+                        rows.on_conflict.as_deref(),
+                        rows.zone,
+                    )
+                    .await;
+            } else if rows.on_conflict.is_some() && own.is_none() {
+                return Err(Error::unsupported(format!(
+                    "ON CONFLICT is not supported for `{}`, which is no table of CREATE TABLE",
+                    table.name
+                ))
+                .into());
+            }
+            let fields = table.columns.iter().map(Column::field).collect();
+            Insertion::new(
+                ("", &table.name),
+                fields,
+                Vec::new(),
+                rows.on_conflict.as_deref(),
+            )?;
+            // The table may be dropped meanwhile.
+            std::sync::Arc::make_mut(&mut job.plan).sinks[0]
+                .table
+                .options
+                .set(kafka::NEEDS_TOPIC, "true");
         }
 
         let sink = &job.plan.sinks[0].table;
@@ -76,7 +110,7 @@ impl Change {
                 {
                     denial?;
                 }
-                Err(error.into())
+                Err(Error::invalid(error).into())
             }
             None => {
                 if let Some(topic) = &topic {

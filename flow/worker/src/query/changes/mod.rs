@@ -7,11 +7,14 @@ mod conflicts;
 mod create;
 mod deploy;
 mod drop;
+mod earlier_records;
 mod failure;
 mod insert;
+mod keyed_insert;
 mod modify;
 pub(super) mod needs;
 pub(super) mod own_topics;
+mod trial;
 mod usage;
 mod view;
 mod visibility;
@@ -113,11 +116,15 @@ impl Changes {
 impl Change {
     async fn run(&self, command: Command) -> Result<String, Failure> {
         let tag = match command {
-            Command::Insert(rows) => return Ok(self.insert(rows).await?),
+            Command::Insert(rows) => return self.insert(rows).await,
             Command::Modify(sql, zone) => return self.modify(&sql, zone).await,
             Command::Deploy(job) => self.deploy(job).await.map_err(Failure::from),
-            Command::Create(table) => self.create(table).await.map_err(Failure::from),
+            Command::Create(table) => {
+                let _turn = self.shared.cached.turns.drops.read().await;
+                self.create(table).await.map_err(Failure::from)
+            }
             Command::CreateView(new) => {
+                let _turn = self.shared.cached.turns.drops.read().await;
                 let planned = self
                     .shared
                     .engine

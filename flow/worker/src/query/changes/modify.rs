@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use flow_connector_api::table::{Context, Sink};
-use flow_kafka::table::{self as kafka, KafkaConnector, registry};
+use flow_kafka::table::{self as kafka, KafkaConnector, KafkaSink, registry};
 use flow_model::{Kind, Row, SourceType, Value, Zone, codec};
 use flow_plan::{Column, Table};
 use flow_query::{Error, Modification};
@@ -15,7 +15,7 @@ use thalweg_client::{Batch, TopicPartition};
 use thalweg_model::acl::Operation;
 use tokio::task::block_in_place;
 
-use super::{Change, Failure, Needs};
+use super::{Change, Failure, Needs, earlier_records};
 
 /// The memory for the records and keys of one statement.
 const BYTES_MAX: usize = 64 << 20;
@@ -86,7 +86,7 @@ impl Change {
     }
 
     /// Returns the number of rows that a statement changes, and their records.
-    async fn new_records(
+    pub(super) async fn new_records(
         &self,
         statement: &Modification,
         (schema, name): (&str, &str),
@@ -98,7 +98,10 @@ impl Change {
         self.shared.cached.expire();
 
         let fields = Vec::from_iter(table.columns.iter().map(Column::field));
-        let key = Vec::from_iter(table.primary_key.iter().map(|at| fields[*at].clone()));
+        let mut old = Vec::from_iter(table.primary_key.iter().map(|at| fields[*at].clone()));
+        if kind.adds() {
+            old.extend(earlier_records::place_fields(&fields));
+        }
         let (mut lengths, mut plain) = (Vec::new(), Vec::new());
         for (at, constants) in statement.constants(&fields)?.into_iter().enumerate() {
             let (column, data_type) = (&fields[at].name, &fields[at].data_type);
@@ -113,18 +116,27 @@ impl Change {
                     .map_err(Error::invalid)?;
             }
         }
-        let (notices, mut chunks) = statement.rows(engine, &fields, &key, &plain, zone).await?;
+        let (notices, mut chunks) = statement.rows(engine, &fields, &old, &plain, zone).await?;
         notices
             .iter()
             .for_each(|it| self.notice(format!("warning: {it}")));
         let (mut sink, mut keys, mut key_bytes) = (self.open_sink(&table)?, HashSet::new(), 0);
+        let (mut rows, mut row_bytes) = (Vec::new(), 0);
+        let check_size = |bytes: usize| match bytes > BYTES_MAX {
+            true => Err(Error::invalid(format!(
+                "{verb} would write more than {} MB, and has changed nothing; run it for ranges of the key",
+                BYTES_MAX >> 20
+            ))),
+            false => Ok(()),
+        };
         while let Some(chunk) = chunks.try_next().await? {
-            let mut rows = Vec::new();
+            let mut whole = Vec::new();
             for mut values in chunk {
-                for (at, estimate) in plain.iter().zip(values.drain(fields.len() + key.len()..)) {
+                for (at, estimate) in plain.iter().zip(values.drain(fields.len() + old.len()..)) {
                     flow_sql::check_digits(&fields[*at].name, &estimate).map_err(Error::invalid)?;
                 }
-                let old_key = values.split_off(fields.len());
+                let mut old_key = values.split_off(fields.len());
+                let place = earlier_records::place(&old_key.split_off(table.primary_key.len()));
                 if kind.adds() {
                     fit_row(&table, &lengths, &mut values, &old_key).map_err(Error::invalid)?;
                     check_row(&table, &values, &old_key)?;
@@ -134,15 +146,33 @@ impl Change {
                 let size = old_key.len() + size_of_val(&old_key);
                 if keys.insert(old_key) {
                     key_bytes += size;
-                    rows.push(Row { kind, values });
+                    match place {
+                        Some(place) => {
+                            row_bytes += codec::to_bytes(&values).len();
+                            rows.push((place, Row { kind, values }));
+                        }
+                        None => whole.push(Row { kind, values }),
+                    }
                 }
             }
-            block_in_place(|| sink.write(rows))?;
-            if sink.buffered_bytes() + key_bytes > BYTES_MAX {
-                let limit = BYTES_MAX >> 20;
-                return Err(Error::invalid(format!("{verb} would write more than {limit} MB, and has changed nothing; run it for ranges of the key")).into());
-            }
+            block_in_place(|| sink.write(whole))?;
+            check_size(sink.buffered_bytes() + key_bytes + row_bytes)?;
         }
+
+        let (client, changed) = (
+            self.shared.catalog.client().await?,
+            statement.changed(&fields)?,
+        );
+        let mut earlier =
+            earlier_records::fetch(client, name, rows.iter().map(|it| it.0).collect()).await?;
+        block_in_place(|| {
+            rows.into_iter()
+                .try_for_each(|(place, row)| match earlier.remove(&place) {
+                    Some(record) => sink.replace(&record, row, &changed),
+                    None => sink.write(vec![row]),
+                })
+        })?;
+        check_size(sink.buffered_bytes() + key_bytes)?;
         let mut epoch = Epoch::default();
         sink.flush(&mut epoch)?;
         Ok((
@@ -152,7 +182,7 @@ impl Change {
     }
 
     /// Returns the stored columns of a table whose rows can be replaced, and their source types.
-    async fn keyed_table(
+    pub(super) async fn keyed_table(
         &self,
         verb: &str,
         schema: &str,
@@ -181,11 +211,12 @@ impl Change {
         Ok((table, entry.published.source_types))
     }
 
-    fn open_sink(&self, table: &Table) -> Result<impl Sink> {
+    pub(super) fn open_sink(&self, table: &Table) -> Result<KafkaSink> {
         let cluster = &self.shared.catalog.cluster;
         let mut table = registry::with_url_of_process(table, &cluster.properties);
         kafka::set_servers(&mut table.options, cluster);
         table.options.set(flow_sql::MARKS_CHANGES, "true");
+        table.options.set(kafka::NEEDS_TOPIC, "true");
         table
             .options
             .set("sink.delivery-guarantee", "at-least-once");

@@ -121,16 +121,6 @@ impl Deployed {
         Some(&entry.deployment.script.text)
     }
 
-    /// Returns what a job leaves in other systems when it is deleted.
-    pub(super) fn leftover(&self, job: &str) -> Option<String> {
-        self.jobs
-            .iter()
-            .find(|it| it.name == job)?
-            .deployment
-            .script
-            .leftover(job)
-    }
-
     /// Plans the jobs that may use a table or topic of this name.
     fn mentioning(&self, word: &str) -> Vec<&Job> {
         let candidates = self.jobs.iter().filter(|it| it.deployment.mentions(word));

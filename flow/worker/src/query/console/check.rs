@@ -82,6 +82,7 @@ async fn check(
         Ok(Arc::clone(catalog))
     })?;
     job.check_deployable(&script.file)?;
+    job.check_passwords(&script.text)?;
     if job.operators.has_code() {
         let message = "a script with functions or operators is compiled where it is written; use `thalweg-flow deploy`";
         return Err(message.to_owned().into());

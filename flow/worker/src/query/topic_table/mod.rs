@@ -1,6 +1,7 @@
 //! A topic as a queryable table, with its inferred definition.
 
 mod decoder;
+mod latest;
 mod scan;
 
 use std::collections::HashSet;
@@ -22,10 +23,11 @@ use thalweg_client::Fetched;
 use thalweg_model::batch::Record;
 
 use super::change_table::{ChangeTable, SharedCopy};
-use super::job_table::with_way_around;
+use super::job_table::{JobTable, with_way_around};
 use super::reading::Reading;
 use super::row_store::LazyStore;
 use super::untyped::Untyped;
+use latest::LatestRecords;
 use scan::TopicScan;
 
 /// Types are inferred from about this many records at each end of a topic.
@@ -38,6 +40,8 @@ pub(super) struct Learned {
     sample: Arc<Mutex<Sample>>,
     /// The rows of its change events, without and with the metadata of their records.
     rows: [SharedCopy; 2],
+    /// The last record of each key, if the topic is compacted.
+    latest: Mutex<Option<Arc<JobTable>>>,
     has_changes: Mutex<bool>,
 }
 
@@ -60,6 +64,7 @@ pub(super) struct TopicTable {
     sampled_width: usize,
     untyped: Arc<Untyped>,
     typed: Option<Arc<dyn Table>>,
+    latest: Option<Arc<dyn Table>>,
 }
 
 impl TopicTable {
@@ -96,7 +101,15 @@ impl TopicTable {
                 sampled_width: 0,
                 untyped: Arc::default(),
                 typed: None,
+                latest: None,
             })
+        };
+        let latest: Option<Arc<dyn Table>> = match definition.latest.as_ref().map(bind) {
+            Some(table) => {
+                let opening = LatestRecords::open(table, &definition, &learned, &reading, store);
+                Some(Arc::new(opening.await?))
+            }
+            None => None,
         };
         let typed: Option<Arc<dyn Table>> = match definition.typed.as_ref().map(bind) {
             Some(table) if table.options.get(ROW_PER_RECORD).is_some() => Some(Arc::new(Self {
@@ -118,6 +131,7 @@ impl TopicTable {
         *lock(&learned.has_changes) = has_changes;
         Ok(Self {
             typed,
+            latest,
             ambiguity: definition.ambiguity,
             untyped: Untyped::new(&learned.sample, definition.untyped, false),
             sampled_width: if definition.is_sampled {
@@ -182,14 +196,16 @@ impl TopicTable {
     /// Whether a column has another type once the sample includes these records.
     fn widens(&self, chunk: &Fetched) -> bool {
         let mut sample = lock(&self.learned.sample);
-        if self.sampled_width == 0 || sample.learn(chunk).is_err() {
-            return false;
-        }
-        let current = sample.json_fields();
-        self.fields[..self.sampled_width]
-            .iter()
-            .any(|it| !current.contains(it))
+        self.sampled_width > 0
+            && sample.learn(chunk).is_ok()
+            && has_other_types(&sample, &self.fields[..self.sampled_width])
     }
+}
+
+/// Whether a sample gives another type to one of the fields that were inferred from it.
+fn has_other_types(sample: &Sample, inferred: &[Field]) -> bool {
+    let current = sample.json_fields();
+    inferred.iter().any(|it| !current.contains(it))
 }
 
 impl Table for TopicTable {
@@ -199,6 +215,10 @@ impl Table for TopicTable {
 
     fn typed(&self) -> Option<Arc<dyn Table>> {
         self.typed.clone()
+    }
+
+    fn current_rows(&self) -> Option<Arc<dyn Table>> {
+        self.latest.clone().or_else(|| self.typed())
     }
 
     fn retyped_fields(&self) -> Vec<String> {

@@ -4,6 +4,8 @@
 //! kind once.
 
 mod cdc;
+#[cfg(feature = "query")]
+pub(crate) mod cdc_copies;
 mod cdc_keys;
 mod cdc_tables;
 mod cdc_unsent;
@@ -12,6 +14,7 @@ mod commands;
 mod copying;
 mod databases;
 mod gate;
+mod harmless;
 mod histories;
 mod hosted;
 mod http;

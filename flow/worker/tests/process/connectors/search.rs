@@ -169,6 +169,34 @@ fn opensearch_documents_follow_an_edit_or_the_remedy_removes_them() {
     assert_eq!(search.documents("o"), json!({"o/2": {"k": 2, "v": 6}}));
 }
 
+#[test]
+#[cfg(feature = "query")]
+fn opensearch_indexes_equal_a_captured_table_and_views() {
+    let (search, shop) = (OpenSearch::start(), super::cdc_copies::Shop::start());
+    for table in ["sales", "revenue", "large"] {
+        let section = format!("opensearch: {}", search.section(&format!("index: {table}")));
+        shop.deploy(&format!("copy-{table}"), "opensearch-sink", table, &section);
+    }
+    shop.change();
+    for (index, member, expected) in [
+        ("sales", "id", "1 2 4"),
+        ("revenue", "cents", "4.5 7.0"),
+        ("large", "n", "20 30"),
+    ] {
+        wait_until(&format!("index {index} has {expected}"), || {
+            let documents = search.documents(index);
+            let values = documents
+                .as_object()
+                .into_iter()
+                .flatten()
+                .map(|(_, it)| it[member].to_string());
+            let mut values = Vec::from_iter(values);
+            values.sort();
+            values.join(" ") == expected
+        });
+    }
+}
+
 fn ids_and_indexes_are_those_of_flink(search: &OpenSearch) {
     let port = search.server.port;
     let all = "s STRING, b BOOLEAN, n DECIMAL(20, 10), f FLOAT, x DOUBLE, d DATE, t TIME, ts TIMESTAMP(3), i TIMESTAMP_LTZ(3),

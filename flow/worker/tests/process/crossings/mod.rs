@@ -67,7 +67,7 @@ fn every_acknowledged_record_is_delivered_or_counted() {
         );
         rig.create(
             &view,
-            &json!({"view.source": plain, "view.transforms": STEPS}),
+            &json!({"view.source": plain, "view.transforms": STEPS, "view.errors.tolerance": "all"}),
         );
         for topic in [&plain, &on_produce] {
             let prefix = rig.register(topic, encoding);

@@ -183,7 +183,7 @@ fn the_metadata_of_a_captured_row_is_that_of_its_last_event() {
 }
 
 #[test]
-fn a_job_does_not_take_the_events_of_a_plain_view_for_rows() {
+fn a_job_reads_the_current_rows_through_a_plain_view() {
     let cluster = Cluster::start("");
     cluster.broker.create("t", 1);
     for (op, v) in [("c", 1), ("u", 5)] {
@@ -195,16 +195,13 @@ fn a_job_does_not_take_the_events_of_a_plain_view_for_rows() {
     cluster.psql("CREATE VIEW whole AS SELECT * FROM t; CREATE VIEW counted AS SELECT count(*) AS n FROM t").succeeds();
     let create = |query: &str| cluster.psql(&format!("CREATE MATERIALIZED VIEW m AS {query}"));
     let sum = "SELECT sum(v) AS total FROM whole";
-    for query in [sum, "SELECT n, v FROM counted, t"] {
-        create(query).fails_with(r#"write typed."t" in the view"#);
-    }
-    // The script that declares a view still chooses, as in release 0.5.0.
+    assert_eq!(
+        cluster.psql("SELECT n, v FROM counted, t").succeeds(),
+        "1|5\n"
+    );
     let script = format!("CREATE VIEW whole AS SELECT * FROM t; CREATE TABLE own AS {sum}");
     cluster.shell(&script).succeeds();
     cluster.becomes("SELECT * FROM own", "5\n");
-    cluster
-        .psql(r#"CREATE OR REPLACE VIEW whole AS SELECT * FROM typed."t""#)
-        .succeeds();
     create(sum).succeeds();
     cluster.becomes("SELECT * FROM m", "5\n");
 }

@@ -6,12 +6,15 @@ mod console;
 mod entrances;
 mod failures;
 mod foreign_events;
+mod keys;
 mod listener;
 mod managing;
+mod names;
 mod notices;
 mod tables;
 mod values;
 mod views;
+mod windows;
 
 use serde_json::{Value, json};
 

@@ -139,9 +139,13 @@ fn a_replacement_whose_query_fails_leaves_the_old_rows() {
         "MATERIALIZED VIEW revenue AS SELECT cents, sum(1 / (cents - 300)) AS n FROM payments GROUP BY cents",
         "TABLE copies AS SELECT 1 / (cents - 300) AS cents FROM payments",
     ] {
-        cluster.psql(&format!("CREATE OR REPLACE {replacement}")).fails_with("keeps its query and its rows");
+        cluster
+            .psql(&format!("CREATE OR REPLACE {replacement}"))
+            .fails_with("keeps its query and its rows");
     }
-    cluster.psql("INSERT INTO payments VALUES ('south', 1)").succeeds();
+    cluster
+        .psql("INSERT INTO payments VALUES ('south', 1)")
+        .succeeds();
     cluster.becomes("SELECT * FROM revenue ORDER BY 1", "north|700\nsouth|301\n");
     cluster.becomes("SELECT sum(cents) FROM copies", "1001\n");
 }

@@ -161,10 +161,16 @@ fn a_view_that_takes_numbers_for_text_tells_its_readers_until_it_casts_them() {
         ("picked", "SELECT (SELECT a FROM t WHERE id = 3) AS a"),
         (
             "matched",
-            "SELECT * FROM t MATCH_RECOGNIZE (ORDER BY _timestamp MEASURES P.id AS id PATTERN (P) DEFINE P AS P.a > '99')",
+            "SELECT * FROM timed MATCH_RECOGNIZE (ORDER BY _timestamp MEASURES P.id AS id PATTERN (P) DEFINE P AS P.a > '99')",
         ),
     ] {
-        let statement = format!("CREATE MATERIALIZED VIEW {name} AS {query}");
+        let timed = match name {
+            "matched" => {
+                "CREATE TABLE timed (WATERMARK FOR _timestamp AS _timestamp - INTERVAL '5' SECOND) LIKE t;"
+            }
+            _ => "",
+        };
+        let statement = format!("{timed} CREATE MATERIALIZED VIEW {name} AS {query}");
         cluster.psql(&statement).succeeds();
     }
     let stream = |(others, test): (&str, &str)| {

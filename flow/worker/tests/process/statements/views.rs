@@ -7,7 +7,7 @@ use crate::harness::wait_until;
 
 impl Cluster {
     #[track_caller]
-    fn view(&self, name: &str, query: &str) {
+    pub(super) fn view(&self, name: &str, query: &str) {
         self.psql(&format!(
             "CREATE OR REPLACE MATERIALIZED VIEW {name} AS {query}"
         ))
@@ -15,7 +15,7 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn has(&self, view: &str, rows: &str) {
+    pub(super) fn has(&self, view: &str, rows: &str) {
         assert_eq!(self.psql(&format!("SELECT * FROM {view}")).succeeds(), rows);
     }
 }
@@ -225,8 +225,10 @@ fn a_new_view_whose_query_fails_has_a_notice_from_its_first_read() {
 #[test]
 fn an_idle_window_says_what_it_waits_for() {
     let cluster = Cluster::start("");
-    cluster.broker.produce("clicks", &[r#"{"n":1}"#]);
-    cluster.view("counts", "SELECT window_start, count(*) AS n FROM TUMBLE(TABLE clicks, DESCRIPTOR(_timestamp), INTERVAL '5' SECOND) GROUP BY window_start, window_end");
+    cluster
+        .psql("CREATE TABLE clicks (made TIMESTAMP(3), WATERMARK FOR made AS made); INSERT INTO clicks VALUES ('2026-01-01 10:00')")
+        .succeeds();
+    cluster.view("counts", "SELECT window_start, count(*) AS n FROM TUMBLE(TABLE clicks, DESCRIPTOR(made), INTERVAL '5' SECOND) GROUP BY window_start, window_end");
     wait_until("the partition is idle", || {
         cluster
             .flow("describe counts")

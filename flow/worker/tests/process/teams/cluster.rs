@@ -154,7 +154,9 @@ impl Cluster {
         let mut command = self
             .workspace
             .command(line.trim_start_matches("thalweg-flow"));
-        command.env("THALWEG_BOOTSTRAP", &self.broker.sasl_address);
+        command
+            .env("THALWEG_BOOTSTRAP", &self.broker.sasl_address)
+            .env_remove(crate::harness::ALLOWED_DIRECTORY);
         command
     }
 

@@ -5,6 +5,9 @@ mod cluster;
 mod sharing;
 
 use serde_json::{Value, json};
+use thalweg_model::acl::{Operation, PatternType, Permission, ResourceType};
+use thalweg_wire::messages::CreateAclsRequest;
+use thalweg_wire::messages::create_acls_request::AclCreation;
 
 use crate::broker::text;
 use crate::harness::wait_until;
@@ -428,7 +431,21 @@ fn the_check_covers_future_topics(cluster: &Cluster, failures: &mut Failures) {
         "topic: sales_db",
         "postgres: {url: 'postgres://127.0.0.1:1/db', tables: [public.pay], topic-per-table: true}",
     );
-    cluster.broker.admin("acl allow ann read --topic hr_*");
+    // Kafka's tools accept this literal name, which is no pattern.
+    let request = CreateAclsRequest {
+        creations: vec![AclCreation {
+            resource_type: ResourceType::Topic.number(),
+            resource_name: "hr_*".into(),
+            resource_pattern_type: PatternType::Literal.number(),
+            principal: "User:ann".into(),
+            host: "*".into(),
+            operation: Operation::Read.number(),
+            permission_type: Permission::Allow.number(),
+        }],
+    };
+    let broker = &cluster.broker;
+    let created = broker.runtime.block_on(broker.client.send(&request));
+    assert_eq!(created.unwrap().results[0].error_code, 0);
     for (prefix, expected) in [("hr_", "READ on topic 'hr_*'"), ("", "READ on topic '*'")] {
         failures.refuses("pattern", &plan(&pattern(&format!("{prefix}.*"))), expected);
     }

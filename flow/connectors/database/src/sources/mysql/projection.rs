@@ -33,6 +33,7 @@ pub(super) fn definition(names: &Names, schema: &Schema) -> CapturedTable {
         types: types_header(schema.columns.iter().map(|it| (&*it.name, type_name(it)))),
         key: schema.key.clone(),
         source_types: source_types.collect(),
+        has_children: false,
     }
 }
 

@@ -62,6 +62,9 @@ pub(super) struct Column {
     pub(super) name: String,
     pub(super) version: String,
     pub(super) is_published: bool,
+    /// Whether only `exclude-columns` keeps it from being published.
+    #[serde(default, skip_serializing)]
+    pub(super) is_excluded: bool,
     /// What decides the text of its values: its type, and the labels of enums and the attributes
     /// of composite types within that. Values keep their text while none of these disappears.
     #[serde(default)]

@@ -8,6 +8,7 @@ use pgwire_replication::{Lsn, ReplicationEvent};
 use super::Position;
 use super::catalog::Description;
 use super::envelope::{Encoder, Field, Origin, built_in_type, mark_unread};
+use super::exclusions::retain;
 use super::first_row::{FirstRow, RowChange, Verdict};
 use super::monitor::Monitor;
 use super::pgoutput::{self, Datum, Message, Relation};
@@ -30,7 +31,10 @@ struct Transaction {
 
 /// A table that changes are published as.
 struct Table {
+    /// Its description, without the excluded columns.
     relation: Relation,
+    /// Whether each value of a row in the stream belongs to a column of that.
+    kept: Vec<bool>,
     /// The table's partitions that the stream has described.
     partitions: BTreeMap<u32, Relation>,
     /// The indexes of the key's columns.
@@ -167,7 +171,9 @@ impl<'a> Decoder<'a> {
         let announced = std::mem::take(&mut self.announced).into_iter();
         let (relations, mut partitions): (Vec<_>, Vec<_>) =
             announced.partition(|it| !matches!(change, Message::Row { oid, .. } if *oid != it.oid));
-        for relation in relations {
+        for mut relation in relations {
+            let now = monitor.table(relation.oid).map(|it| &it.table);
+            let kept = self.session.exclusions.strip(&mut relation, now);
             monitor.on_change(relation.oid, &relation.names)?;
             let tracked = monitor.table(relation.oid);
             if let Some(finding) = tracked.and_then(|it| it.check_order(&column_names(&relation))) {
@@ -195,6 +201,7 @@ impl<'a> Decoder<'a> {
             let description = monitor.table(relation.oid).map(|it| &it.table);
             let table = Table {
                 is_replaced,
+                kept,
                 ..self.table(relation, known, key.unwrap_or_default(), description)
             };
             self.tables.insert(table.relation.oid, table);
@@ -248,6 +255,7 @@ impl<'a> Decoder<'a> {
             encoder: Encoder::new(self.session, &relation.names, fields, identities)
                 .for_table(description),
             relation,
+            kept: Vec::new(),
             partitions,
             key,
             fault,
@@ -283,7 +291,7 @@ impl<'a> Decoder<'a> {
             Message::Row {
                 oid,
                 is_insert,
-                old,
+                mut old,
                 mut new,
             } => {
                 transaction.truncated.remove(&oid);
@@ -293,6 +301,11 @@ impl<'a> Decoder<'a> {
 
                 let table = self.tables.get(&oid).ok_or_else(|| malformed(lsn))?;
                 let Table { encoder, fault, .. } = table;
+                if table.kept.len() != encoder.width() {
+                    old.iter_mut()
+                        .chain(&mut new)
+                        .for_each(|row| retain(row, &table.kept));
+                }
                 if old
                     .iter()
                     .chain(&new)

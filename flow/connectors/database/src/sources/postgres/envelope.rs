@@ -72,6 +72,7 @@ pub(super) fn definition(table: &Description) -> CapturedTable {
         types: types_header(types),
         key: table.key.iter().flat_map(|it| it.columns.clone()).collect(),
         source_types: source_types.collect(),
+        has_children: !table.children.is_empty(),
     }
 }
 

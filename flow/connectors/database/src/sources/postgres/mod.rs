@@ -4,6 +4,7 @@ mod catalog;
 mod chunked;
 mod decoder;
 mod envelope;
+mod exclusions;
 mod first_row;
 mod moment;
 mod monitor;
@@ -18,7 +19,7 @@ use async_trait::async_trait;
 use flow_connector_api::source::{Chunk, Output, Positions, Source, position};
 use flow_connector_api::source_host::Host;
 use flow_connector_api::values::Text;
-use flow_connector_api::{Context, Endpoint, Error, Record, Result, external_name};
+use flow_connector_api::{Context, Endpoint, Error, Record, Result, Secrets, external_name};
 use serde::{Deserialize, Serialize};
 
 pub use chunked::PostgresCapture;
@@ -44,6 +45,8 @@ pub struct Postgres {
     url: Text,
     #[serde(default)]
     tables: Vec<String>,
+    #[serde(default)]
+    exclude_columns: Vec<String>,
     publication: Option<String>,
     slot: Option<String>,
     snapshot: Option<bool>,
@@ -134,6 +137,7 @@ impl Postgres {
             publication: self.publication.clone().unwrap_or(slot.clone()),
             slot,
             tables: &self.tables,
+            exclusions: exclusions::Exclusions(&self.exclude_columns),
             request: None,
             policy: self.policy(),
             failover: session::failover::Failover::default(),
@@ -177,6 +181,11 @@ impl Endpoint for Postgres {
         let tables = match &self.publication {
             Some(name) => format!("publication '{name}'"),
             None => format!("tables {}", self.tables.join(", ")),
+        };
+        // The rows that the topic has would keep a column that is excluded later.
+        let tables = match self.exclude_columns.join(", ") {
+            columns if columns.is_empty() => tables,
+            columns => format!("{tables} without {columns}"),
         };
         Some(subject(tables, self.topic_per_table))
     }
@@ -228,6 +237,17 @@ impl Source for Postgres {
         self.run(host, context, &positions, output).await
     }
 
+    async fn release(&self, job: &str, secrets: &Secrets) -> Result<bool> {
+        let slot = self.slot(job);
+        // A job with such a name has never started.
+        if check_name("slot", &slot).is_err() {
+            return Ok(true);
+        }
+        let server = Server::parse(&secrets.substitute("", &self.url.0)?)?;
+        session::removal::remove(&server, &format!("^{slot}$"), self.publication.is_none()).await?;
+        Ok(true)
+    }
+
     fn has_long_transactions(&self) -> bool {
         true
     }
@@ -260,9 +280,17 @@ async fn start(
 ) -> Result<Position> {
     let mut holder = Replication::connect(session, 0).await?;
     session.prepare_publication().await?;
-    monitor.validate().await?;
-
-    let exported = session.create_slot(&mut holder).await?;
+    let slot = async {
+        monitor.validate().await?;
+        session.create_slot(&mut holder).await
+    };
+    let exported = slot.await;
+    if exported.is_err() && session.owns_publication() {
+        // If this fails too, the next start or `delete` removes it.
+        let command = format!("DROP PUBLICATION IF EXISTS \"{}\"", session.publication);
+        let _ = session.client.batch_execute(&command).await;
+    }
+    let exported = exported?;
     let position = Position {
         lsn: exported.lsn,
         resolves_domains_in_keys: session.resolves_domains_in_keys,

@@ -431,12 +431,18 @@ impl<'a> Monitor<'a> {
         Ok(None)
     }
 
-    async fn read_catalog(&self) -> Result<(Catalog, Probes)> {
+    /// Returns the captured tables, in which the excluded columns are marked.
+    pub(super) async fn read_tables(&self) -> Result<Catalog> {
         let mut catalog = self.reader.read().await?;
         catalog
             .tables
             .retain(|table| self.session.captures(&table.names));
+        self.session.exclusions.apply(&mut catalog.tables)?;
+        Ok(catalog)
+    }
 
+    async fn read_catalog(&self) -> Result<(Catalog, Probes)> {
+        let catalog = self.read_tables().await?;
         let (mut probes, mut changed) = (Probes::default(), Vec::new());
         for table in &catalog.tables {
             let Some(tracked) = self.table(table.oid).filter(|it| it.left_at.is_none()) else {
@@ -467,6 +473,11 @@ impl<'a> Monitor<'a> {
     }
 
     async fn apply(&mut self, catalog: Catalog, probes: &Probes, stream_lsn: u64) -> Result<()> {
+        let mut columns = catalog.tables.iter().flat_map(|it| &it.columns);
+        if columns.any(|it| it.is_generated && !it.is_published) && self.session.owns_publication()
+        {
+            self.session.unblock_updates().await?;
+        }
         self.session.publish_listed().await?;
         self.check_supported(&catalog)?;
         let published: BTreeSet<_> = catalog.tables.iter().map(|table| table.oid).collect();
@@ -659,7 +670,9 @@ impl<'a> Monitor<'a> {
             }
 
             let columns = table.columns.iter();
-            for Column { name, .. } in columns.filter(|it| it.is_generated && !it.is_published) {
+            for Column { name, .. } in
+                columns.filter(|it| it.is_generated && !it.is_published && !it.is_excluded)
+            {
                 self.warn_once(format!(
                     "table {} has the generated column {name:?}, which is not published; it is NULL in a copy unless it is generated there too",
                     table.label()

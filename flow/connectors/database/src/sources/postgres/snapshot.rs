@@ -42,7 +42,7 @@ pub(super) async fn send(
         exported.name.replace('\'', "")
     );
     session.client.batch_execute(&begin).await?;
-    let catalog = monitor.reader.read().await?;
+    let catalog = monitor.read_tables().await?;
 
     let mut unread = Vec::new();
     for table in catalog.tables {

@@ -230,6 +230,11 @@ impl Client {
         })
     }
 
+    /// Notes that documents can replace earlier ones with their ids.
+    pub(crate) fn expect_replacements(&mut self) {
+        self.settings.only_appends = false;
+    }
+
     /// Keeps later writes from replacing those of a successor. All their actions must have ids.
     pub fn fence_with(&mut self, ownership: Rc<dyn Ownership>) {
         self.ownership = Some(ownership);

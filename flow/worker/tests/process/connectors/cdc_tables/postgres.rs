@@ -158,7 +158,7 @@ fn a_slot_advances_and_lasts_only_as_long_as_it_is_needed() {
 }
 
 #[test]
-fn the_advice_of_delete_drops_only_the_slot_of_the_job_in_its_own_pool() {
+fn delete_and_its_advice_drop_only_the_slot_of_the_job_in_its_own_pool() {
     let stage = stage("");
     let Stage { rig, database, .. } = &stage;
     let default = stage.follow("t", "");
@@ -171,19 +171,22 @@ fn the_advice_of_delete_drops_only_the_slot_of_the_job_in_its_own_pool() {
         logs(&mut namesake, HAS_READ);
         namesake.stops();
         assert_eq!(database.sql(LEFTOVERS).lines().count(), 2);
+        wait_until("no slot is in use", || {
+            database.sql("SELECT count(*) FROM pg_replication_slots WHERE active") == "0"
+        });
         if is_deployed {
-            rig.flow(&format!("deploy {job}.sql --pool {pool}"))
+            rig.flow(&format!("deploy {job}.sql --pool {pool} --allow-password"))
                 .succeeds();
         }
 
         let printed = rig.flow(&format!("delete {job} --pool {pool}")).succeeds();
-        let (_, advice) = printed.split_once("until you run: ").unwrap();
-        wait_until("no slot is in use", || {
-            database.sql("SELECT count(*) FROM pg_replication_slots WHERE active") == "0"
-        });
-        let dropped = database.sql(advice.lines().next().unwrap());
-        let slot = dropped.trim_end_matches('|');
-        database.sql(&format!("DROP PUBLICATION {slot}"));
+        let advice = printed.split_once("until you run: ");
+        assert_eq!(advice.is_none(), is_deployed, "{printed}");
+        if let Some((_, advice)) = advice {
+            let dropped = database.sql(advice.lines().next().unwrap());
+            let slot = dropped.trim_end_matches('|');
+            database.sql(&format!("DROP PUBLICATION {slot}"));
+        }
         assert_eq!(database.sql(LEFTOVERS), kept, "{pool}");
     }
 

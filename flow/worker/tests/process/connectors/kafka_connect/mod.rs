@@ -74,15 +74,15 @@ fn queries_read_rows_or_records(rig: &Rig, server: &Postgres) {
     for (sql, expected) in [
         (r#"SELECT count(*) FROM typed."shop.public.orders""#, "4"),
         (
-            r#"SELECT count(*), sum(payload.after.qty) FROM "shop.public.orders""#,
+            r#"SELECT count(*), sum(payload.after.qty) FROM topics."shop.public.orders""#,
             "12|32",
         ),
         (
-            r#"SELECT count(*), sum(after.qty) FROM "bare.public.orders""#,
+            r#"SELECT count(*), sum(after.qty) FROM topics."bare.public.orders""#,
             "12|32",
         ),
         (
-            r#"SELECT _key.id FROM "flat.public.orders" WHERE fee = 0.125"#,
+            r#"SELECT _key.id FROM topics."flat.public.orders" WHERE fee = 0.125"#,
             "6",
         ),
     ] {
@@ -97,7 +97,7 @@ fn a_job_sums_the_current_rows(rig: &Rig, server: &Postgres) {
     let totals = "SELECT status, sum(amount) AS total FROM orders GROUP BY status";
     let script = format!(
         "CREATE TABLE totals AS {};
-        CREATE TABLE events AS SELECT sum(payload.after.qty) AS n FROM `shop.public.orders`;
+        CREATE TABLE events AS SELECT sum(payload.after.qty) AS n FROM topics.`shop.public.orders`;
         CREATE TABLE largest AS SELECT max(amount) AS n FROM `flat.public.orders`",
         totals.replace("orders", "`shop.public.orders`")
     );

@@ -12,6 +12,8 @@ mod order;
 mod rollbacks;
 mod source_types;
 mod values;
+#[cfg(feature = "query")]
+mod views;
 
 use thalweg_model::batch::NewRecord;
 

@@ -58,6 +58,12 @@ impl PostgresCapture {
         )
     }
 
+    /// Drops the slots and the publications that a job has created.
+    pub(crate) async fn release(&self, job: &str) -> Result<()> {
+        let names = format!("^{PREFIX}.*_[0-9a-f]{{8}}_{:08x}$", job_hash(job));
+        super::session::removal::remove(&self.server, &names, true).await
+    }
+
     /// Sends what follows `positions`, until the request's extent ends or the consumer closes.
     /// `failover` says whether standbys copy the slot.
     pub(crate) async fn read(
@@ -100,6 +106,7 @@ impl PostgresCapture {
             slot,
             publication,
             tables: &[],
+            exclusions: Default::default(),
             request: Some(request),
             policy: request.policy,
             failover: Failover::new(failover),

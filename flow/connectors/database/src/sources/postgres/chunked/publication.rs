@@ -112,17 +112,9 @@ pub(super) async fn extend(session: &Session<'_>, request: &Request) -> Result<(
 }
 
 async fn entries(session: &Session<'_>, tables: &[Table]) -> Result<Vec<String>> {
-    let mut entries = Vec::new();
-    for Table {
-        oid,
-        names: [schema, table],
-        ..
-    } in tables
-    {
-        if let Some(cause) = session.missing_identity(*oid).await? {
-            return Err(cause.into());
-        }
-        entries.push(format!("ONLY {}.{}", quote(schema), quote(table)));
-    }
-    Ok(entries)
+    let oids = Vec::from_iter(tables.iter().map(|it| it.oid));
+    session.check_publishable(&oids, Vec::new()).await?;
+    let names = tables.iter().map(|it| &it.names);
+    let entries = names.map(|[schema, table]| format!("ONLY {}.{}", quote(schema), quote(table)));
+    Ok(entries.collect())
 }

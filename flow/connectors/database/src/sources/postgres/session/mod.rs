@@ -1,6 +1,8 @@
 //! The connector's ordinary connection, and its publication and slots.
 
 pub(super) mod failover;
+mod obstacles;
+pub(super) mod removal;
 pub(super) mod replication;
 
 use std::time::Duration;
@@ -19,12 +21,6 @@ use replication::Replication;
 
 /// How long the server may take to notice that a replication connection has ended.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The first of a table, its partitions and its children that has no replica identity.
-const WITHOUT_IDENTITY: &str = "WITH RECURSIVE tree (oid) AS
-        (SELECT $1::oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid)
-    SELECT oid::regclass::text FROM tree JOIN pg_class AS c USING (oid)
-    WHERE relreplident <> 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisvalid AND indimmediate
-        AND CASE relreplident WHEN 'i' THEN indisreplident WHEN 'd' THEN indisprimary END) LIMIT 1";
 
 /// What the snapshot and the stream work with.
 pub(crate) struct Session<'a> {
@@ -41,6 +37,7 @@ pub(crate) struct Session<'a> {
     pub(super) publication: String,
     /// The tables to publish; empty if the user has created the publication.
     pub(super) tables: &'a [String],
+    pub(super) exclusions: super::exclusions::Exclusions<'a>,
     /// Set for the table of a SQL job, which has neither `tables` nor a use for `publisher`.
     pub(super) request: Option<&'a Request>,
     pub(super) policy: Policy,
@@ -101,14 +98,16 @@ impl Session<'_> {
                 .ok_or_else(missing);
         }
 
-        let mut names = Vec::new();
+        let (mut found, mut missing) = (Vec::new(), Vec::new());
         for table in tables {
-            let table = Table::find(client, table).await?;
-            if let Some(cause) = self.missing_identity(table.oid).await? {
-                return Err(cause.into());
+            match Table::find(client, table).await {
+                Err(Error::Rejected(cause)) => missing.push(cause),
+                table => found.push(table?),
             }
-            names.push(table.sql_name);
         }
+        let oids = Vec::from_iter(found.iter().map(|it| it.oid));
+        self.check_publishable(&oids, missing).await?;
+        let names = Vec::from_iter(found.into_iter().map(|it| it.sql_name));
         self.create_publication(&names).await
     }
 
@@ -129,14 +128,6 @@ impl Session<'_> {
         Ok(client.batch_execute(&script).await?)
     }
 
-    pub(super) async fn missing_identity(&self, table: u32) -> Result<Option<String>> {
-        let row = self.client.query_opt(WITHOUT_IDENTITY, &[&table]).await?;
-        Ok(row.map(|row| format!(
-            "table {} needs a primary key or REPLICA IDENTITY FULL; otherwise publishing it would make its updates fail. A deferrable key does not count",
-            row.get::<_, &str>(0)
-        )))
-    }
-
     /// Adds a table, without its children, to the connector's publication.
     /// If that is not possible, returns the table's name and the reason.
     pub(super) async fn publish_table(&self, table: u32) -> Result<Option<(String, String)>> {
@@ -153,8 +144,8 @@ impl Session<'_> {
                 name,
                 format!("it is not in publication '{publication}'"),
             )));
-        } else if let Some(cause) = self.missing_identity(table).await? {
-            return Ok(Some((name, cause)));
+        } else if let causes @ [_, ..] = &self.obstacles(&[table]).await?[..] {
+            return Ok(Some((name, causes.join("\n"))));
         }
         let command = format!("ALTER PUBLICATION \"{publication}\" ADD TABLE ONLY {name}");
         match self

@@ -1,0 +1,43 @@
+//! Removes what a job has created in other systems, such as a replication slot, before it is deleted.
+
+use std::time::Duration;
+
+use flow_state::names::status_topic;
+use flow_state::{Error, Result};
+
+use super::registry::{Deployment, Registry, Report};
+use super::requests::{Work, ask};
+
+/// How long this process tries a server that perhaps only the workers can reach.
+const OWN_ATTEMPT_MAX: Duration = Duration::from_secs(10);
+
+/// Stops a job, and removes its leftover. If that fails, returns a warning that says how to do it.
+pub(crate) async fn remove(
+    registry: &mut Registry,
+    name: &str,
+    deployment: Deployment,
+) -> Result<Option<String>> {
+    let script = deployment.script.clone();
+    let Some(leftover) = script.leftover(name) else {
+        return Ok(None);
+    };
+    let report = registry.read(status_topic()).await?.get::<Report>(name);
+    let has_worker =
+        deployment.is_paused || report.is_ok_and(|it| it.is_some_and(|it| it.is_recent()));
+    registry.stop(name, deployment).await?;
+
+    let own = tokio::time::timeout(OWN_ATTEMPT_MAX, script.release(name)).await;
+    let removed =
+        match own.unwrap_or_else(|_| Err(Error::from("the server does not respond".to_owned()))) {
+            Err(cause) if has_worker => {
+                ask(&registry.client, name, Work::Release { script }, cause).await
+            }
+            own => own,
+        };
+    Ok(match removed {
+        Ok(is_removed) => (!is_removed).then_some(leftover),
+        Err(cause) => Some(format!(
+            "cannot remove what job '{name}' has created in its database: {cause}\n{leftover}"
+        )),
+    })
+}

@@ -1,0 +1,146 @@
+//! `INSERT … VALUES` into a table with a primary key. It reads before it writes, as `UPDATE` does.
+
+use std::collections::HashSet;
+
+use flow_connector_api::table::Sink;
+use flow_model::{Row, Value, Zone, codec};
+use flow_plan::{Column, Plan};
+use flow_query::Insertion;
+use flow_runtime::job::Job;
+use flow_sql::Length;
+use flow_state::epoch::Epoch;
+use futures::TryStreamExt;
+use thalweg_model::acl::Operation;
+use tokio::task::block_in_place;
+
+use super::conflicts::Batches;
+use super::{Change, Failure, Needs};
+
+/// The rows of a statement, and the names of their columns.
+struct Proposed {
+    columns: Vec<String>,
+    rows: Vec<Row>,
+}
+
+impl Change {
+    /// `job` computes the rows, and `table` has the schema and the name of their table.
+    pub(super) async fn insert_keyed(
+        &self,
+        job: Job,
+        table: (&str, &str),
+        on_conflict: Option<&str>,
+        zone: Zone,
+    ) -> Result<String, Failure> {
+        let name = table.1;
+        self.require(Needs::of("Insert", name).topic(&[Operation::Read, Operation::Write], name))
+            .await?;
+        let columns = job.plan.sinks[0]
+            .table
+            .columns
+            .iter()
+            .map(|it| it.name.clone());
+        let mut proposed = Proposed {
+            columns: columns.collect(),
+            rows: Vec::new(),
+        };
+        self.compute(Plan::clone(&job.plan), |rows| proposed.rows.extend(rows))
+            .await?;
+        let attempt = async || {
+            self.inserted_records(&proposed, table, on_conflict, zone)
+                .await
+        };
+        let count = self.write_in_turn(name, name, attempt).await?;
+        Ok(format!("INSERT 0 {count}"))
+    }
+
+    /// Returns the number of rows that the statement adds or changes, and their records.
+    async fn inserted_records(
+        &self,
+        proposed: &Proposed,
+        (schema, name): (&str, &str),
+        on_conflict: Option<&str>,
+        zone: Zone,
+    ) -> Result<(usize, Batches), Failure> {
+        let (table, source_types) = self.keyed_table("INSERT", schema, name).await?;
+        self.shared.cached.expire();
+        let fields = Vec::from_iter(table.columns.iter().map(Column::field));
+        let insertion = Insertion::new(
+            (schema, name),
+            fields.clone(),
+            table.primary_key.clone(),
+            on_conflict,
+        )?;
+
+        // The table may have gained columns since the statement was planned.
+        let places = Vec::from_iter(
+            fields
+                .iter()
+                .map(|field| proposed.columns.iter().position(|it| *it == field.name)),
+        );
+        let rows = Vec::from_iter(proposed.rows.iter().map(|row| {
+            Vec::from_iter(
+                places
+                    .iter()
+                    .map(|at| at.map_or(Value::Null, |at| row.values[at].clone())),
+            )
+        }));
+        let lengths = Vec::from_iter(
+            fields
+                .iter()
+                .map(|it| Length::parse(source_types.get(&it.name)?)),
+        );
+        let compared = |at: usize, value: &Value| {
+            lengths[at].map_or_else(|| value.clone(), |it| it.compared(value))
+        };
+        let comparable = Vec::from_iter(rows.iter().map(|row| {
+            Vec::from_iter(
+                row.iter()
+                    .enumerate()
+                    .map(|(at, value)| compared(at, value)),
+            )
+        }));
+
+        let key = Vec::from_iter(table.primary_key.iter().map(|at| fields[*at].clone()));
+        let mut stored = HashSet::new();
+        for search in insertion.searches(&comparable)? {
+            let (_, mut chunks) = search
+                .rows(&self.shared.engine, &[], &key, &[], zone)
+                .await?;
+            while let Some(chunk) = chunks.try_next().await? {
+                stored.extend(chunk.iter().map(|key| {
+                    let values = table.primary_key.iter().zip(key);
+                    codec::to_bytes(&Vec::from_iter(
+                        values.map(|(at, value)| compared(*at, value)),
+                    ))
+                }));
+            }
+        }
+
+        let (mut seen, mut added, mut conflicting) = (HashSet::new(), Vec::new(), Vec::new());
+        for (row, comparable) in rows.into_iter().zip(comparable) {
+            let key = codec::to_bytes(&Vec::from_iter(
+                table.primary_key.iter().map(|at| comparable[*at].clone()),
+            ));
+            let is_stored = stored.contains(&key);
+            let is_repeated = !seen.insert(key);
+            if is_stored || is_repeated {
+                insertion.check_conflict(&row, is_repeated)?;
+                conflicting.push(comparable);
+            } else {
+                added.push(Row::insert(row));
+            }
+        }
+
+        let (mut count, mut sink, mut epoch) =
+            (added.len(), self.open_sink(&table)?, Epoch::default());
+        block_in_place(|| sink.write(added))?;
+        sink.flush(&mut epoch)?;
+        let mut batches = Vec::from_iter(epoch.batches.into_iter().flat_map(|it| it.1));
+        for update in insertion.updates(&conflicting)? {
+            let (changed, records) = self.new_records(&update, (schema, name), zone).await?;
+            count += changed;
+            batches.extend(records);
+        }
+        Ok((count, batches))
+    }
+}

@@ -1,0 +1,77 @@
+//! Computes the rows of a plan in this process, without writing them.
+
+use flow_kafka::table as kafka;
+use flow_model::Row;
+use flow_plan::Plan;
+use flow_runtime::runner::RunningJob;
+use flow_state::{Error, Result};
+use tokio::sync::mpsc;
+
+use super::Change;
+
+impl Change {
+    /// Passes the rows of a plan whose sources end to `take`. It stops if the client leaves.
+    pub(super) async fn compute(
+        &self,
+        mut plan: Plan,
+        mut take: impl FnMut(Vec<Row>),
+    ) -> Result<()> {
+        plan.sinks.iter_mut().for_each(|it| it.is_query = true);
+        let (script, (sender, mut results)) =
+            (self.shared.script("query", String::new()), mpsc::channel(1));
+        let mut job = script
+            .job(plan, Some("query"))?
+            .in_cluster(&self.shared.catalog.cluster);
+        (job.memory, job.results) = (None, Some(sender));
+        let running = RunningJob::start(None, job, self.shared.environment.clone())?;
+        let read = async {
+            while let Some(rows) = results.recv().await {
+                take(rows);
+            }
+        };
+        let has_left = tokio::select! {
+            () = read => false,
+            () = self.messages.closed() => true,
+        };
+        if has_left {
+            results.close();
+            running.stop();
+        }
+        running.ended().await;
+        match running.status().error {
+            _ if has_left => Err(Error::Stopped),
+            Some(error) => Err(error.into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails if the new query of a table does so on the records that its topics have.
+    pub(super) async fn try_out(&self, table: &str, mut plan: Plan) -> Result<()> {
+        for source in &mut plan.sources {
+            // Other sources need not end, and bad records would be set aside twice.
+            if !kafka::is_kafka(&source.table)
+                || source.table.options.get("scan.dead-letter-topic").is_some()
+            {
+                return Ok(());
+            }
+            if source
+                .table
+                .options
+                .get("scan.bounded.mode")
+                .is_none_or(|it| it == "unbounded")
+            {
+                source
+                    .table
+                    .options
+                    .set("scan.bounded.mode", "latest-offset");
+            }
+        }
+        self.compute(plan, drop).await.map_err(|cause| match cause {
+            Error::Stopped => cause,
+            _ => format!(
+                "`{table}` keeps its query and its rows, because the new query fails: {cause}"
+            )
+            .into(),
+        })
+    }
+}

@@ -1,0 +1,124 @@
+//! With only its required options, the sink holds the table in its topic.
+
+use super::{catalog, send, sink_file};
+use crate::connectors::cdc_copies::Shop;
+use crate::connectors::rig::Rig;
+use crate::harness::wait_until;
+use crate::iceberg::scripts::Scripts;
+
+#[track_caller]
+fn shows(rig: &Rig, query: &str, expected: &[&str]) {
+    let (scripts, mut last) = (Scripts::new(&catalog(rig)), Vec::new());
+    let table = query.rsplit(' ').next().unwrap();
+    wait_until(&format!("{query} gives {expected:?}"), || {
+        if rig
+            .workspace
+            .path(&format!("lake/db/{table}/metadata/version-hint.text"))
+            .exists()
+        {
+            let rows = scripts.rows(query);
+            if std::mem::replace(&mut last, rows) != last {
+                eprintln!("{last:?}");
+            }
+        }
+        last == expected
+    });
+}
+
+#[test]
+fn a_table_equals_its_view_through_a_replacement_and_a_wider_type() {
+    let shop = Shop::start();
+    let rig = &shop.rig;
+    let deploy = |name: &str, topic: &str, format: &str| {
+        sink_file(
+            rig,
+            catalog(rig),
+            [name, topic],
+            "",
+            &format!("format: {format}"),
+        );
+        rig.flow(&format!("deploy {name}.yaml")).succeeds();
+    };
+    deploy("captured", "sales", "debezium-json");
+    deploy("keyed", "revenue", "avro");
+    deploy("appended", "large", "avro");
+    shows(
+        rig,
+        "SELECT shop, cents FROM keyed",
+        &["north, 4.50", "south, 4.00"],
+    );
+
+    shop.change();
+    shop.server.sql("INSERT INTO sales VALUES (5, NULL, 1)");
+    shows(rig, "SELECT id FROM captured", &["1", "2", "4", "5"]);
+    shows(rig, "SELECT n FROM appended", &["20", "30"]);
+    shows(
+        rig,
+        "SELECT shop, cents FROM keyed",
+        &["north, 4.50", "null, 1.00", "west, 7.00"],
+    );
+    shop.server.sql("DELETE FROM sales WHERE id = 5");
+    shows(
+        rig,
+        "SELECT shop, cents FROM keyed",
+        &["north, 4.50", "west, 7.00"],
+    );
+
+    for name in ["keyed", "appended"] {
+        rig.flow(&format!("delete {name}")).succeeds();
+    }
+    shop.sql(
+        "CREATE OR REPLACE MATERIALIZED VIEW revenue AS SELECT id % 2 AS odd, sum(cents * 0.125) AS cents FROM sales GROUP BY 1;
+        CREATE OR REPLACE MATERIALIZED VIEW large AS SELECT * FROM payments WHERE n > 99",
+    );
+    deploy("keyed", "revenue", "avro");
+    deploy("appended", "large", "avro");
+    shows(rig, "SELECT cents FROM keyed", &["0.18750", "1.25000"]);
+    shows(
+        rig,
+        "SELECT odd, cents FROM keyed",
+        &["0, 1.25000", "1, 0.18750"],
+    );
+    shows(rig, "SELECT n FROM appended", &[]);
+    shop.server.sql("DELETE FROM sales WHERE id = 1");
+    shop.sql("INSERT INTO payments (n) VALUES (100)");
+    shows(rig, "SELECT odd, cents FROM keyed", &["0, 1.25000"]);
+    shows(rig, "SELECT n FROM appended", &["100"]);
+
+    shop.sql("CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n FROM payments");
+    sink_file(
+        rig,
+        catalog(rig),
+        ["total_copy", "total"],
+        "",
+        "format: avro",
+    );
+    rig.spawn("total_copy")
+        .fails_with("(PRIMARY KEY (id) NOT ENFORCED) AS SELECT");
+    shop.sql("CREATE TABLE named (PRIMARY KEY (id) NOT ENFORCED) AS SELECT 1 AS id, count(*) AS n FROM payments");
+    deploy("named_copy", "named", "avro");
+    shop.sql("INSERT INTO payments (n) VALUES (2)");
+    shows(rig, "SELECT n FROM named_copy", &["5"]);
+}
+
+#[test]
+fn a_compacted_topic_without_a_definition_needs_its_key() {
+    let rig = Rig::new();
+    rig.broker
+        .admin("topic create in --partitions 1 --config cleanup.policy=compact");
+    for value in [r#"{"k":"a","n":1}"#, r#"{"k":"a","n":2}"#] {
+        send(&rig, "in", b"a", Some(value.as_bytes()));
+    }
+    sink_file(&rig, catalog(&rig), ["t", "in"], "", "format: json");
+    rig.spawn("t")
+        .fails_with("name their key's columns in `key`");
+    sink_file(
+        &rig,
+        catalog(&rig),
+        ["t", "in"],
+        "",
+        "format: json, key: [k]",
+    );
+    let _sink = rig.run("t");
+    shows(&rig, "SELECT n FROM t", &["2"]);
+}
