@@ -96,7 +96,9 @@ fn an_update_waits_for_acknowledged_rows_that_queries_do_not_see_yet() {
     runtime
         .block_on(producer.send(batches("t", 0, [row])))
         .unwrap();
-    cluster.psql("INSERT INTO t VALUES (1, 1)").succeeds();
+    let mut row = record(r#"{"id":1,"n":1}"#);
+    row.key = Some(br#"{"id":1}"#);
+    cluster.broker.send(batches("t", 0, [row]));
 
     let update = cluster.psql("UPDATE t SET n = n + 1");
     for _ in 0..5 {
@@ -151,12 +153,13 @@ fn a_view_follows_metadata_and_gets_an_added_column_when_it_is_replaced() {
         ALTER TABLE t ADD note TEXT; UPDATE t SET note = 'x' WHERE id = 1"
     ))
         .succeeds();
-    cluster.becomes("SELECT * FROM v ORDER BY id", "2|1|1\n1|2|2\n");
+    // The commit of the INSERT has the offset 2.
+    cluster.becomes("SELECT * FROM v ORDER BY id", "3|1|1\n1|2|2\n");
     cluster.psql(view).succeeds();
     for from in ["v", "(SELECT _offset AS o, * FROM t) q"] {
         cluster.becomes(
             &format!("SELECT * FROM {from} ORDER BY id"),
-            "2|1|1|x\n1|2|2|\n",
+            "3|1|1|x\n1|2|2|\n",
         );
     }
 }

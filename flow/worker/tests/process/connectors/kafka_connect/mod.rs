@@ -82,7 +82,7 @@ fn queries_read_rows_or_records(rig: &Rig, server: &Postgres) {
             "12|32",
         ),
         (
-            r#"SELECT _key.id FROM topics."flat.public.orders" WHERE fee = 0.125"#,
+            r#"SELECT _key.id FROM "flat.public.orders" WHERE fee = 0.125"#,
             "6",
         ),
     ] {
