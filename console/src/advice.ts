@@ -1,5 +1,7 @@
 // Messages of the broker and of workers, which also serve the command line, in the console's terms.
 
+import { poolParameter } from "./pool";
+
 /** What has a control in the console, and what only a programmer could read. */
 const REWRITES: [RegExp, string][] = [
   [/use --replace to overwrite it/, "check “Replace an existing module” to overwrite it"],
@@ -18,12 +20,9 @@ const REWRITES: [RegExp, string][] = [
     "The number $1 is out of range.",
   ],
   [/^record 1: invalid (?:value|type): (?:integer|floating point) `(\S+)`.*/, "The number $1 is out of range."],
-  [
-    /: ([^:]*(?:expected|EOF while|trailing|key must be|invalid escape|invalid number|control character)[^:]*) at line (\d+) column (\d+)/,
-    ": the text is not valid JSON at line $2, column $3 ($1)",
-  ],
+  [/not JSON: (.*?) at line (\d+) column (\d+)/, "the text is not valid JSON at line $2, column $3: $1"],
   [/UNKNOWN_TOPIC_OR_PARTITION(?!\))/, "it does not exist"],
-  [/ \([A-Z]+(?:_[A-Z]+)+\)/g, ""],
+  [/ \([A-Z]+(?:_[A-Z]+)+\)$/gm, ""],
 ];
 
 export function inConsoleTerms(message: string): string {
@@ -54,10 +53,11 @@ const COMMAND_ONLY = /--(?:reset|rebuild|rewind|allow-inexact|take-over|name)\b/
 /** An error or a warning of a job, with the next step. */
 export function withRemedy(message: string): string {
   const options = [...new Set(message.match(COMMAND_ONLY))];
+  const { pool } = poolParameter();
   const remedies = [
     JOB_REMEDIES.find(([pattern]) => pattern.test(message))?.[1],
     options.length > 0 &&
-      `The console cannot do that. Save the script as NAME.sql, and run: thalweg-flow deploy NAME.sql ${options[0]}`,
+      `The console cannot do that. Save the script as NAME.sql, and run: thalweg-flow deploy NAME.sql ${options[0]}${pool ? ` --pool ${pool}` : ""}`,
   ];
   return [inConsoleTerms(message), ...remedies].filter(Boolean).join("\n");
 }

@@ -1,6 +1,7 @@
 // An action runs once, and its dialog is true. On three nodes, for a user who has only the rights that the controls need.
 
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { before, test } from "node:test";
 import type { Locator } from "playwright-core";
@@ -334,7 +335,15 @@ test("every config that offers Edit takes its own value", async () => {
   }
 });
 
-test("errors in what a user types are put into words", async () => {
+test("errors in what a user types or asks for are put into words", async (context) => {
+  const options = ["-b", team.kafka, "consume", "shop_cards", "--group", "shop_busy", "--follow"];
+  const consumer = spawn(process.env.THALWEG_BIN ?? "", options, { stdio: "ignore" });
+  context.after(() => consumer.kill("SIGKILL"));
+  await open("groups/shop_busy");
+  await see("Stable");
+  await submit(button("Delete"), "Delete");
+  await dialog.getByText(/the group has active members: stop its consumers first$/).waitFor();
+  await click("Cancel");
   await open("topics");
   await submit(button("Create topic"), "Create", { Name: "shop_many", Partitions: "99999999999" });
   await shows("dialog [role=alert]", ["The number 99999999999 is out of range."]);

@@ -49,9 +49,11 @@ function useLatest(topic: string): { rows: Entry[]; error?: Error } {
     const latest = new Map<string, Entry>();
     const decoding = new Decoding({ key: null, value: null });
     let socket: WebSocket;
+    let wasOpen = false;
     let timer: number | undefined;
     let position: Parameters = { offset: -RECENT };
     const apply = (page: Partial<Page> & { message?: string; error_code?: number }): void => {
+      wasOpen = page.error_code !== 403;
       // The records at the cursor have been deleted.
       if (page.error_code === 410) position = { offset: -RECENT };
       setError(page.message ? new Error(page.message) : undefined);
@@ -78,7 +80,8 @@ function useLatest(topic: string): { rows: Entry[]; error?: Error } {
               "The connection was refused or has ended, so the chart is not current. It needs READ on the topic.",
             ),
         );
-        timer = setTimeout(connect, RECONNECT_MS);
+        // A refusal is not repeated, because each denial is audited.
+        if (wasOpen) timer = setTimeout(connect, RECONNECT_MS);
       };
     };
     connect();

@@ -191,12 +191,13 @@ impl Resource {
                 _ => Source::Default,
             };
             let cluster_wide = self.kind == RESOURCE_BROKER && is_cluster_wide(&it.name);
-            let overridden = source
-                == if cluster_wide {
-                    Source::Cluster
-                } else {
-                    self.own_source
-                };
+            // The cluster always has a min.insync.replicas, so that cannot be reset.
+            let own_source = if is_balancer_setting(&it.name) {
+                Source::Cluster
+            } else {
+                self.own_source
+            };
+            let overridden = source == own_source;
             let next = it.synonyms.get(1).filter(|_| overridden);
             let fallback =
                 next.and_then(|it| Some(format!("{}={}", it.name.as_str(), it.value.as_deref()?)));
