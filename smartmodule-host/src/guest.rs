@@ -24,6 +24,8 @@ pub(crate) struct InstanceSpec<'c> {
     pub(crate) look_back: Option<LookBack>,
     /// The instance gets a [`Repeatable`] clock and random bytes.
     pub(crate) is_repeatable: bool,
+    /// What it prints is not logged, because a later step may hide it.
+    pub(crate) is_muted: bool,
 }
 
 /// Host-side state of an instance.
@@ -124,7 +126,7 @@ impl Guest {
             output_excess: None,
             output_outside: false,
             memory_refused: false,
-            printer: module.printer(spec.name),
+            printer: module.printer(spec.name, spec.is_muted),
             repeatable: spec.is_repeatable.then(Repeatable::default),
         };
         let mut store = Store::new(&module.engine().wasmtime, state);

@@ -20,6 +20,7 @@ pub mod native;
 mod pass;
 mod penalty;
 mod printer;
+mod reason;
 pub mod schemas;
 mod session;
 mod tally;

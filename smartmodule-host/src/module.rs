@@ -113,8 +113,8 @@ impl Module {
     }
 
     /// The printer for an instance that a chain knows by this name.
-    pub(crate) fn printer(&self, name: &str) -> Printer {
-        Printer::new(name, self.engine.log, self.lines.clone())
+    pub(crate) fn printer(&self, name: &str, is_muted: bool) -> Printer {
+        Printer::new(name, self.engine.log, self.lines.clone(), is_muted)
     }
 
     pub(crate) fn engine(&self) -> &Engine {

@@ -10,6 +10,7 @@ use crate::host_state::HostState;
 use crate::inspect::Kind;
 use crate::item::Item;
 use crate::limits::{CALL_BYTES, FAULTS_PER_RUN_MAX};
+use crate::reason::Reason;
 use crate::session::{OnRefusal, Refused};
 use crate::tally::Tally;
 use crate::wasi::Repeatable;
@@ -32,14 +33,14 @@ pub(crate) struct Pass<'p, 'a> {
     pub(crate) is_repeatable: bool,
     pub(crate) emitted: Vec<Item<'a>>,
     pub(crate) refused: &'p mut Vec<(Refused, Item<'a>)>,
-    /// The values that `filter-json` dropped without a refusal, because they are not JSON.
-    pub(crate) not_json: usize,
+    /// Whether the chain may hide something that this step sees.
+    pub(crate) hides: bool,
 }
 
 impl<'a> Pass<'_, 'a> {
     /// Records a refusal. Returns whether to continue with the other records.
-    pub(crate) fn refuse(&mut self, item: &Item<'a>, text: String) -> bool {
-        self.record_refusal(item, text, false);
+    pub(crate) fn refuse(&mut self, item: &Item<'a>, reason: Reason) -> bool {
+        self.record_refusal(item, reason, false);
         self.on_refusal == OnRefusal::LeaveOut
     }
 
@@ -52,17 +53,14 @@ impl<'a> Pass<'_, 'a> {
     /// are its own.
     pub(crate) fn tally(&self, step: &Step, inputs: usize, first_refusal: usize) -> Tally {
         let refused = &self.refused[first_refusal..];
-        let failed = refused.len() + self.not_json;
+        let failed = refused.len();
         // A module's array-map does not say which input an output belongs to.
         let kept = if matches!(step, Step::Native(_)) && step.multiplies() {
             self.emitted.chunk_by(|a, b| a.index == b.index).count()
         } else {
             self.emitted.len()
         };
-        let last_error = match refused.last() {
-            Some((last, _)) => Some(last.text.as_str()),
-            None => (self.not_json > 0).then_some("the value is not JSON and has no schema id"),
-        };
+        let last_error = refused.last().map(|(last, _)| &last.discreet_text);
         Tally {
             filtered: inputs.saturating_sub(kept + failed),
             failed,
@@ -71,14 +69,21 @@ impl<'a> Pass<'_, 'a> {
         }
     }
 
-    fn record_refusal(&mut self, item: &Item<'a>, text: String, is_fault: bool) {
+    fn record_refusal(&mut self, item: &Item<'a>, reason: Reason, is_fault: bool) {
         let refused = Refused {
             index: item.index,
             offset: item.offset,
             step: self.step.to_owned(),
-            text,
+            discreet_text: if self.hides {
+                reason.discreet()
+            } else {
+                reason.text.clone()
+            },
+            is_unbound: reason.is_unbound,
+            text: reason.text,
             is_fault,
             is_misfit: false,
+            is_withheld: false,
         };
         self.refused.push((refused, item.clone()));
     }
@@ -89,7 +94,7 @@ impl<'a> Pass<'_, 'a> {
         if self.on_refusal == OnRefusal::Stop || faults.count() + 1 >= FAULTS_PER_RUN_MAX {
             return Err(self.fault(Some(item.index), cause));
         }
-        self.record_refusal(item, cause.to_string(), true);
+        self.record_refusal(item, Reason::plain(cause.to_string()), true);
         Ok(())
     }
 
@@ -172,7 +177,7 @@ impl StepState {
                     records_max = records_max.saturating_mul(2);
                 }
                 Ok(Some((position, text))) => {
-                    if !pass.refuse(&chunk[position], text) {
+                    if !pass.refuse(&chunk[position], Reason::of_program(text)) {
                         return Ok(());
                     }
                     at += position + 1;

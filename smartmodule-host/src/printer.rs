@@ -38,15 +38,17 @@ pub(crate) struct Printer {
     log: Log,
     budget: LineBudget,
     line: Vec<u8>,
+    is_muted: bool,
 }
 
 impl Printer {
-    pub(crate) fn new(module: &str, log: Log, budget: LineBudget) -> Self {
+    pub(crate) fn new(module: &str, log: Log, budget: LineBudget, is_muted: bool) -> Self {
         Self {
             module: module.to_owned(),
             log,
             budget,
             line: Vec::new(),
+            is_muted,
         }
     }
 
@@ -67,6 +69,11 @@ impl Printer {
         if !line.is_empty() {
             let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
             let message = match self.budget.count(now) {
+                0 if self.is_muted => Some(
+                    "printed a line, which is not logged because a later step may hide it"
+                        .to_owned(),
+                ),
+                _ if self.is_muted => None,
                 ..PRINTED_LINES_MAX => Some(format!("printed: {}", String::from_utf8_lossy(line))),
                 PRINTED_LINES_MAX => Some(format!(
                     "has printed {PRINTED_LINES_MAX} lines within a minute; its further lines of this minute are dropped"

@@ -9,6 +9,7 @@ use crate::guest::InstanceSpec;
 use crate::host_state::{HostState, StateError};
 use crate::inspect::Kind;
 use crate::item::Item;
+use crate::native::concealment::{conceal, hides};
 use crate::pass::{Pass, StepState};
 use crate::schemas::{SchemaReader, SchemaSource};
 use crate::tally::Tally;
@@ -34,10 +35,24 @@ pub struct Refused {
     pub step: String,
     /// The module's error message, or a description of its fault.
     pub text: String,
+    /// The same for logs and dead letters. It quotes nothing that the chain would hide.
+    pub discreet_text: String,
+    /// Whether the step cannot work with the record's schema at all.
+    pub is_unbound: bool,
+    /// Whether its dead letter has an empty value, because the hidden parts could not be taken out.
+    pub is_withheld: bool,
     /// Whether the module faulted instead of returning an error.
     pub is_fault: bool,
     /// Whether the result of a program, such as that of `jq`, does not fit the record's schema.
     pub is_misfit: bool,
+}
+
+impl Refused {
+    /// The step and [`Self::discreet_text`].
+    #[must_use]
+    pub fn discreetly(&self) -> String {
+        format!("SmartModule {}: {}", self.step, self.discreet_text)
+    }
 }
 
 /// The output of a chain for one batch.
@@ -136,7 +151,7 @@ impl Session {
         let chain = Arc::clone(&self.chain);
         let is_first_call = !std::mem::replace(&mut self.is_looking_back, true);
 
-        for (step, state) in chain.steps.iter().zip(&mut self.states) {
+        for (at, (step, state)) in chain.steps.iter().zip(&mut self.states).enumerate() {
             if self.is_restored && step.has_host_state() {
                 continue;
             }
@@ -167,6 +182,7 @@ impl Session {
                             parameters,
                             look_back: *look_back,
                             is_repeatable: self.is_repeatable,
+                            is_muted: hides(&chain.steps[at..]),
                         };
                         state.look_back(spec, items, &mut self.input)
                     };
@@ -197,8 +213,8 @@ impl Session {
             .map(|(output, _)| output)
     }
 
-    /// Like [`Self::run`], and returns the record of each refusal: as the refusing step received
-    /// it, with the masks of later steps applied. A refused record changes no state that the host
+    /// Like [`Self::run`], and returns each record that is left out: as the refusing step received
+    /// it, without what the rest of the chain would hide. A refused record changes no state that the host
     /// keeps, and neither does a run that fails or stops.
     ///
     /// # Errors
@@ -374,7 +390,7 @@ impl Session {
                 is_repeatable: self.is_repeatable,
                 emitted: Vec::with_capacity(items.len()),
                 refused: refusals,
-                not_json: 0,
+                hides: hides(&self.chain.steps[at..]),
             };
             match step {
                 Step::Native(native) => {
@@ -392,22 +408,23 @@ impl Session {
                         parameters,
                         look_back: *look_back,
                         is_repeatable: self.is_repeatable,
+                        is_muted: pass.hides,
                     };
                     state.run(spec, &items, &mut self.input, &mut pass)?;
                 }
             }
             self.tally.add(pass.tally(step, inputs, before));
             items = pass.emitted;
-            for (_, record) in &mut refusals[before..] {
-                // A mask that refused the record is applied too, in case only its schema objected.
-                for later in &self.chain.steps[at..] {
-                    if let Step::Native(native) = later {
-                        native.mask(&mut self.schemas, record)?;
-                    }
-                }
-            }
             if on_refusal == OnRefusal::Stop && !refusals.is_empty() {
                 return Ok(Vec::new());
+            }
+            for (refused, record) in &mut refusals[before..] {
+                let concealed = conceal(&self.chain.steps[at..], &mut self.schemas, record);
+                refused.is_withheld = !concealed.map_err(|cause| Fault {
+                    module: refused.step.clone(),
+                    index: None,
+                    cause,
+                })?;
             }
         }
         Ok(items)

@@ -28,6 +28,7 @@ use crate::errors;
 use crate::limits::SHARE_FETCH_BYTES_MAX;
 use crate::net::ConnectionId;
 use crate::records::read::cursor::Cursor;
+use crate::records::read::is_private;
 use crate::task::{pause, spawn_local};
 
 /// How many reads of the log one request may make while they find no record to deliver.
@@ -485,6 +486,9 @@ async fn read_batches(
     Range { start: from, end }: Range<i64>,
     acquirer: &Acquirer<'_>,
 ) -> Result<(ScannedRange, Vec<StoredBatch>), ErrorCode> {
+    if is_private(route) {
+        return Err(ErrorCode::TopicAuthorizationFailed);
+    }
     let isolation = acquirer.settings.isolation;
     let mut cursor = Cursor::new(route, key.partition, Offset::new(from), isolation)?;
     let bytes_max = acquirer.bytes_max.min(SHARE_FETCH_BYTES_MAX);

@@ -28,14 +28,24 @@ impl Transforms {
         let configs = image.configs(&ConfigResource::Topic(Arc::clone(&topic.name)));
         let setting = |name: &str| configs.get(name).map_or("", |text| &**text);
         if topic.view_of.is_some() {
-            let chain = self.renew(self.view_chain(topic.id), setting("view.transforms"), topic);
+            let skips = match setting("view.errors.tolerance").trim() {
+                // The views of 0.6.0 and earlier keep skipping.
+                "" => image.view_owner(topic.id).is_none(),
+                tolerance => tolerance == "all",
+            };
+            let chain = self.renew(
+                self.view_chain(topic.id),
+                setting("view.transforms"),
+                skips,
+                topic,
+            );
             self.views.borrow_mut().insert(topic.id, chain);
         }
         let old = self.produce.borrow_mut().remove(&topic.id);
         let text = setting("produce.transforms").trim();
         if !text.is_empty() {
             let chain = ProduceChain {
-                transforms: self.renew(old.map(|old| old.transforms), text, topic),
+                transforms: self.renew(old.map(|old| old.transforms), text, false, topic),
                 refused: OnRefused::from_configs(configs),
             };
             self.produce.borrow_mut().insert(topic.id, chain);
@@ -54,10 +64,11 @@ impl Transforms {
         &self,
         old: Option<Rc<TopicTransforms>>,
         text: &str,
+        skips_rejected: bool,
         topic: &TopicImage,
     ) -> Rc<TopicTransforms> {
         if let Some(old) = old {
-            if old.matches(text, &topic.modules) {
+            if old.matches(text, &topic.modules) && old.skips_rejected == skips_rejected {
                 return old;
             }
             self.view_cache.borrow_mut().forget(old.share);
@@ -65,6 +76,7 @@ impl Transforms {
         Rc::new(TopicTransforms::new(
             text,
             &topic.modules,
+            skips_rejected,
             self.new_share().0,
         ))
     }

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use thalweg_smartmodule_host::schemas::SchemaSource;
+use thalweg_smartmodule_host::schemas::{Schema, SchemaSource};
 
 use super::Transforms;
 
@@ -15,9 +15,18 @@ pub(crate) trait Registry: Debug {
 
 /// The schemas of one topic. Only transform threads may use them, because they block.
 pub(crate) trait TopicSchemas: SchemaSource {
-    /// Made-up values of the topic's latest schema, or `None` while the registry is unavailable.
-    fn samples(&self) -> Option<Vec<Vec<u8>>>;
+    /// The latest schema of the topic's keys or values, if it has one.
+    fn latest(&self, is_key: bool) -> Result<Option<Latest>, Unavailable>;
 }
+
+/// A schema, and made-up values of it.
+pub(crate) struct Latest {
+    pub(crate) schema: Box<dyn Schema>,
+    pub(crate) samples: Vec<Vec<u8>>,
+}
+
+/// The registry cannot tell now.
+pub(crate) struct Unavailable;
 
 impl Transforms {
     /// The schemas for one job. Its records must have arrived before this call, because only then

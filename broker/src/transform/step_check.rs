@@ -1,6 +1,6 @@
 //! Checks built-in steps when a topic is configured: their programs, such as a `jq` filter, and
-//! whether their results fit the topic's schema. The controller cannot do it, because it must not
-//! wait for a process or for the registry.
+//! whether their fields and their results fit the topic's schema. The controller cannot do it,
+//! because it must not wait for a process or for the registry.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,9 +20,10 @@ use tokio::time::{sleep, timeout};
 
 use super::Transforms;
 use super::library::COMPILING;
+use super::schemas::{TopicSchemas, Unavailable};
 use crate::peers::subjects;
 
-/// After this, a step is accepted without a trial. Each of its results is still checked.
+/// After this, a step is accepted without a trial. It is still checked with each record.
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause while the registry is unavailable.
@@ -60,15 +61,10 @@ impl Transforms {
                 };
                 self.check_program(native.clone()).await.map_err(refuse)?;
                 if !follows_module
-                    && native.kind() != Kind::Filter
+                    && native.reads_schemas()
                     && let Some(reason) = self.misfit(source, &native, &spec).await
                 {
-                    return Err(refuse(format!(
-                        "{} would make the topic's records unreadable. On a made-up record: {reason}. \
-                         Keep every field and its type, as jq(filter: '.FIELD = 0') does for a number, \
-                         or reshape the records with SQL",
-                        spec.uses
-                    )));
+                    return Err(refuse(reason));
                 }
             }
         }
@@ -101,24 +97,46 @@ impl Transforms {
         reason.filter(|it| !it.is_empty())
     }
 
-    /// Tries a step on made-up records of the topic's latest schema, and returns why it fails.
+    /// Waits for the registry, and returns why a step does not fit the topic's latest schema.
     async fn try_step(&self, topic: &str, step: &Native) -> Option<String> {
         let attempts = async {
             loop {
                 let (schemas, step) = (self.topic_schemas(topic)?, step.clone());
-                let trial = self.threads.run(COMPILING, 0, move || {
-                    let samples = schemas.samples()?;
-                    let source: Arc<dyn SchemaSource> = schemas;
-                    Some(step.misfit(&samples, &source))
-                });
+                let trial = self
+                    .threads
+                    .run(COMPILING, 0, move || trial(&step, schemas));
                 match trial.await? {
-                    Some(misfit) => return misfit,
-                    None => sleep(TRIAL_BACKOFF).await,
+                    Ok(misfit) => return misfit,
+                    Err(Unavailable) => sleep(TRIAL_BACKOFF).await,
                 }
             }
         };
         timeout(TRIAL_TIMEOUT, attempts).await.ok()?
     }
+}
+
+/// Looks for a step's fields in the latest schema, and tries it on made-up records. It blocks.
+fn trial(step: &Native, schemas: Arc<dyn TopicSchemas>) -> Result<Option<String>, Unavailable> {
+    let Some(latest) = schemas.latest(step.reads_key())? else {
+        return Ok(None);
+    };
+    let name = step.name();
+    if let Err(reason) = step.check_schema(&*latest.schema) {
+        return Ok(Some(format!(
+            "{name} does not fit the topic's latest schema: {reason}"
+        )));
+    }
+    if step.kind() == Kind::Filter {
+        return Ok(None);
+    }
+    let source: Arc<dyn SchemaSource> = schemas;
+    Ok(step.misfit(&latest.samples, &source).map(|reason| {
+        format!(
+            "{name} would make the topic's records unreadable. On a made-up record: {reason}. \
+             Keep every field and its type, as jq(filter: '.FIELD = 0') does for a number, \
+             or reshape the records with SQL"
+        )
+    }))
 }
 
 /// Tries steps for a dedicated controller.

@@ -59,6 +59,8 @@ impl OnRefused {
 pub(crate) struct TopicTransforms {
     pub(crate) share: ShareId,
     pub(crate) counters: Counters,
+    /// Whether it belongs to a view that leaves rejected records out, and does not stop at them.
+    pub(crate) skips_rejected: bool,
     text: Box<str>,
     modules: Arc<[ModuleUse]>,
     chain: tokio::sync::OnceCell<Arc<Chain>>,
@@ -99,10 +101,16 @@ impl ChainError {
 
 impl TopicTransforms {
     /// Creates the chain for a setting and its modules. `number` must be unique.
-    pub(crate) fn new(text: &str, modules: &Arc<[ModuleUse]>, number: u64) -> Self {
+    pub(crate) fn new(
+        text: &str,
+        modules: &Arc<[ModuleUse]>,
+        skips_rejected: bool,
+        number: u64,
+    ) -> Self {
         Self {
             share: ShareId(number),
             counters: Counters::default(),
+            skips_rejected,
             text: text.into(),
             modules: Arc::clone(modules),
             chain: tokio::sync::OnceCell::new(),

@@ -8,7 +8,7 @@ use crate::chains::store;
 use crate::commands::{cli, run, run_ok, single_node};
 use crate::harness::{Broker, batch};
 use crate::module_cache;
-use crate::views::create_view;
+use crate::views::{create_view, tolerate_errors};
 
 const INVALID_RECORD: i16 = 87;
 
@@ -87,6 +87,7 @@ fn a_view_keeps_keys_and_tombstones_and_skips_bad_records() {
     let produce = ["produce", "t", "--key-separator", "=", "--tombstones"];
     run_ok(&broker, &produce, b"a=\nb=1\nc=x\nd=\ne=2\nf=\n");
     create_view(&mut broker.connect(), "v", "t", "jq(filter: . * 10)");
+    tolerate_errors(&mut broker.connect(), "v");
     let records = cli(&broker, r"consume v --from-beginning -f %o:%k:%v\n");
     let records = Vec::from_iter(records.lines());
     assert_eq!(records, ["0:a:", "1:b:10", "3:d:", "4:e:20", "5:f:"]);
@@ -104,10 +105,12 @@ fn a_view_skips_a_record_only_for_a_limit_that_every_read_reaches() {
         "t",
         &at_two("(def f: f; f)"),
     );
+    tolerate_errors(&mut broker.connect(), "loops");
     assert_eq!(consume(&broker, "loops"), "1\n3\n");
 
     let huge = at_two(r#""x" * 4000000000"#);
     create_view(&mut broker.connect(), "grows", "t", &huge);
+    tolerate_errors(&mut broker.connect(), "grows");
     let read = ["consume", "grows", "--from-beginning", "--timeout", "3"];
     let stopped = run(&broker, &read, b"");
     assert_eq!(
@@ -332,4 +335,36 @@ fn a_new_module_is_the_example_under_its_own_name() {
     assert!(read("Cargo.toml").contains("name = \"eu-orders\""));
     assert!(read("src/lib.rs").contains("#[test]"));
     assert!(failure(&broker, &new, "").contains("not empty"));
+}
+
+#[test]
+fn a_dead_letter_and_the_log_lack_what_a_later_step_hides() {
+    let (broker, _data) = single_node();
+    cli(&broker, "topic create refused");
+    create(
+        &broker,
+        "t",
+        "jq(filter: '.n += .card') | jq(filter: 'del(.card)')",
+    );
+    let input = b"{\"n\":1,\"card\":\"secret\"}\n{\"n\":1,\"card\":\"secret\",}\n";
+    assert_eq!(run(&broker, &["produce", "t"], input).code, Some(1));
+    let rejected = cli(&broker, "topic describe t");
+    cli(
+        &broker,
+        "topic alter t --set produce.errors.deadletterqueue.topic.name=refused",
+    );
+    run_ok(&broker, &["produce", "t"], input);
+
+    let letters = cli(&broker, r"consume refused --from-beginning -f %v|%h\n");
+    let values = Vec::from_iter(letters.lines().filter_map(|it| Some(it.split_once('|')?.0)));
+    assert_eq!(values, [r#"{"n":1,"card":"***"}"#, ""], "{letters}");
+    assert!(letters.contains("the value is left out"), "{letters}");
+    let told = [
+        letters,
+        rejected,
+        cli(&broker, "topic describe t"),
+        broker.log(),
+    ]
+    .concat();
+    assert!(!told.contains("secret"), "{told}");
 }

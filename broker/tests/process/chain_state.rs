@@ -283,7 +283,11 @@ fn overtaken_batch_of_rejected_records_is_dead_lettered() {
         assert_eq!(send_at(&mut client, topic, 2, "[]"), 0, "{topic}");
         assert_eq!(read(&mut client, topic, 0).unwrap(), "{} []", "{topic}");
     }
-    assert_eq!(read(&mut client, "refused", 0).unwrap(), "bad bad");
+    // A value that cannot be masked is left out of its dead letter.
+    assert_eq!(
+        client.read_all("refused", 0).unwrap(),
+        [(0, Vec::new()), (1, Vec::new())]
+    );
 }
 
 #[test]

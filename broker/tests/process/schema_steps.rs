@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use thalweg_wire::messages::CreateTopicsRequest;
 use thalweg_wire::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 
-use crate::commands::{cli, run, run_ok, single_node};
+use crate::commands::{cli, run, run_failing, run_ok, single_node};
 use crate::harness::{Broker, batch, eventually};
 use crate::http::{get, send};
 use crate::trio::{BROKER, CONTROLLER, TestCluster};
@@ -148,7 +148,9 @@ fn a_node_waits_for_the_registry_and_all_nodes_are_counted() {
     for command in [
         "topic alter _schemas --set cleanup.policy=compact",
         &format!("topic alter t --set produce.errors.tolerance=all --set produce.{filter}"),
-        &format!("topic create view --config view.source=source --config view.{filter}"),
+        &format!(
+            "topic create view --config view.source=source --config view.errors.tolerance=all --config view.{filter}"
+        ),
     ] {
         cli(cluster.node(0), command);
     }
@@ -251,4 +253,91 @@ fn jq_reads_a_union_with_or_without_its_branch_and_keeps_the_branch() {
     let ambiguous = r#"produce.transforms=jq(filter: '.all = [{n: 3, card: "*"}]')"#;
     let error = run(&broker, &["topic", "alter", "t", "--set", ambiguous], b"").stderr;
     assert!(error.contains("name the branch in the path"), "{error}");
+}
+
+#[test]
+fn a_hidden_field_stays_hidden_through_a_rename() {
+    let (broker, _data) = single_node();
+    send(&broker, "PUT /config", r#"{"compatibility": "NONE"}"#, &[]).ok();
+    let renamed = AVRO.replace(r#""card""#, r#""pan", "aliases": ["card"]"#);
+    for (format, first, second, is_followed) in [
+        ("AVRO", AVRO, renamed, true),
+        ("PROTOBUF", PROTOBUF, PROTOBUF.replace("card", "pan"), true),
+        ("JSON", JSON, JSON.replace("card", "pan"), false),
+    ] {
+        for (name, steps, passes) in [
+            ("mask", "mask-json(field: card)", is_followed),
+            ("jq", r#"jq(filter: '.card = ""')"#, false),
+            ("keep", "keep-json(fields: n)", true),
+        ] {
+            let topic = format!("{format}-{name}");
+            register(&broker, &topic, format, first);
+            let misspelled = format!(
+                "produce.transforms={}",
+                steps.replace("card", "crad").replace(": n)", ": crad)")
+            );
+            let error = run_failing(
+                &broker,
+                &["topic", "create", &topic, "--config", &misspelled],
+            );
+            assert!(error.contains("the nearest is card"), "{topic}: {error}");
+            let config = format!("produce.transforms={steps}");
+            run_ok(
+                &broker,
+                &["topic", "create", &topic, "--config", &config],
+                b"",
+            );
+
+            let produce = ["produce", &topic, "--value-schema", "topic"];
+            run_ok(&broker, &produce, br#"{"n":1,"card":"secret"}"#);
+            register(&broker, &topic, format, &second);
+            let output = run(&broker, &produce, br#"{"n":2,"pan":"secret"}"#);
+            assert_eq!(output.code == Some(0), passes, "{topic}: {}", output.stderr);
+            let stored = cli(
+                &broker,
+                &format!("consume {topic} --from-beginning --decode"),
+            );
+            assert_eq!(stored.lines().count(), 1 + usize::from(passes), "{topic}");
+            let told = stored + &cli(&broker, &format!("topic describe {topic}"));
+            assert!(!told.contains("secret"), "{told}");
+        }
+    }
+    assert!(!broker.log().contains("secret"));
+}
+
+#[test]
+fn a_view_reads_the_records_from_before_its_field_was_added() {
+    let (broker, _data) = single_node();
+    let email = r#"}, {"name": "email", "type": "string", "default": ""}]}"#;
+    for (schema, record) in [
+        (AVRO.to_owned(), r#"{"n":1,"card":"a"}"#),
+        (
+            AVRO.replace("}]}", email),
+            r#"{"n":2,"card":"b","email":"secret"}"#,
+        ),
+    ] {
+        register(&broker, "t", "AVRO", &schema);
+        run_ok(
+            &broker,
+            &["produce", "t", "--value-schema", "topic"],
+            record.as_bytes(),
+        );
+        // The node now has this version in its cache, without the later one.
+        create_view(
+            &mut broker.connect(),
+            &format!("v{}", record.len()),
+            "t",
+            "mask-json(field: card)",
+        );
+        cli(
+            &broker,
+            &format!("consume v{} --from-beginning", record.len()),
+        );
+    }
+    create_view(&mut broker.connect(), "v", "t", "mask-json(field: email)");
+    let expected = "{\"n\":1,\"card\":\"a\"}\n{\"n\":2,\"card\":\"b\",\"email\":\"***\"}\n";
+    assert_eq!(
+        cli(&broker, "consume v --from-beginning --decode"),
+        expected
+    );
 }

@@ -9,11 +9,22 @@ use thalweg_wire::Str;
 use thalweg_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use thalweg_wire::messages::{CreateTopicsRequest, FetchRequest, StoreSmartModuleRequest};
 
+use crate::commands::{cli, run, single_node};
 use crate::harness::{Broker, Client, batch, eventually, fetch_request};
 use crate::module_cache;
+use crate::transactions::producer::{Producer, TXN_V2};
 
 const INVALID_TOPIC: i16 = 17;
 const STORAGE_ERROR: i16 = 56;
+const INVALID_RECORD: i16 = 87;
+
+/// Lets a view skip the records that its transforms reject.
+pub(crate) fn tolerate_errors(client: &mut Client, view: &str) {
+    assert_eq!(
+        client.set_config(2, view, "view.errors.tolerance", "all"),
+        0
+    );
+}
 
 pub(crate) fn create_view(client: &mut Client, name: &str, source: &str, transforms: &str) {
     let config = |name: &str, value: &str| CreatableTopicConfig {
@@ -210,6 +221,7 @@ fn result_of_an_abandoned_fetch_is_reused() {
     module_cache::share(&broker, &["filter.wasm.gz"]);
     store_filter(&mut client);
     create_view(&mut client, "orders-eu", "orders", "eu");
+    tolerate_errors(&mut client, "orders-eu");
     produce(&mut client, "orders", &["EU 1", "refuse", "EU 3"]);
     let mut disconnecting = broker.connect();
     let request = fetch_request("orders-eu", 0, 0);
@@ -231,6 +243,7 @@ fn module_survives_restart_and_its_failures_stop_only_its_view() {
     module_cache::share(&broker, &["filter.wasm.gz"]);
     store_filter(&mut client);
     create_view(&mut client, "orders-eu", "orders", "eu");
+    tolerate_errors(&mut client, "orders-eu");
     create_view(&mut client, "orders-all", "orders", "");
     produce(&mut client, "orders", &["EU 1", "panic", "US 2", "EU 3"]);
     let shown = expected(&[(0, "EU 1"), (3, "EU 3")]);
@@ -297,5 +310,72 @@ fn readers_reach_the_end_of_a_view_that_ends_in_filtered_records() {
             .header()
             .base_offset,
         offset
+    );
+}
+
+#[test]
+fn a_reader_stops_at_a_rejected_record_until_the_view_tolerates_errors() {
+    let dir = TempDir::new().unwrap();
+    let broker = Broker::start(dir.path());
+    let mut client = broker.connect();
+    client.create_topic("t").unwrap();
+    create_view(&mut client, "v", "t", "jq(filter: '.n += 1 | del(.card)')");
+    let (good, bad) = (r#"{"n":1}"#, r#"{"n":"4111","card":"4111"}"#);
+    produce(&mut client, "t", &[good]);
+    produce(&mut client, "t", &[good, bad, good, bad]);
+    produce(&mut client, "t", &[good]);
+
+    assert_eq!(batches(&mut client, "v", 1), [(1, 2, 1)]);
+    // A reader that seeks past the record continues up to the next one.
+    assert_eq!(batches(&mut client, "v", 3), [(1, 4, 1)]);
+    assert_eq!(batches(&mut client, "v", 5), [(5, 6, 1)]);
+    for offset in [2, 4] {
+        let response = client.fetch("v", 0, offset).unwrap();
+        assert_eq!(
+            response.responses[0].partitions[0].error_code,
+            INVALID_RECORD
+        );
+    }
+    let stopped = run(&broker, &["consume", "v", "--from-beginning"], b"");
+    assert_eq!((stopped.code, stopped.stdout.lines().count()), (Some(1), 2));
+    assert!(
+        stopped.stderr.contains("topic describe"),
+        "{}",
+        stopped.stderr
+    );
+    let described = cli(&broker, "topic describe v");
+    assert!(
+        described.contains("offset 2") && described.contains("view.errors.tolerance=all"),
+        "{described}"
+    );
+
+    tolerate_errors(&mut client, "v");
+    assert_eq!(
+        cli(&broker, "consume v --from-beginning"),
+        "{\"n\":2}\n".repeat(4)
+    );
+    let told = described + &broker.log();
+    assert!(!told.contains("\"4111"), "{told}");
+}
+
+#[test]
+fn a_rejected_record_of_an_aborted_transaction_stops_no_committed_reader() {
+    let (broker, _data) = single_node();
+    cli(&broker, "topic create t");
+    create_view(&mut broker.connect(), "v", "t", "mask-json(field: card)");
+    let mut producer = Producer::new(broker.connect(), "billing", TXN_V2);
+    assert_eq!(producer.init().unwrap(), 0);
+    assert_eq!(producer.write("t", 0, "aborted").unwrap(), (0, 0));
+    assert_eq!(producer.end(false).unwrap(), 0);
+    cli(&broker, "produce t -v {}");
+    for topic in ["t", "v"] {
+        assert!(eventually(|| cli(
+            &broker,
+            &format!("consume {topic} --from-beginning")
+        ) == "{}\n"));
+    }
+    assert_eq!(
+        cli(&broker, "consume t --from-beginning --uncommitted"),
+        "aborted\n{}\n"
     );
 }

@@ -12,10 +12,14 @@ use crate::format::{Import, Parsed, Style};
 use crate::jackson;
 use crate::json::Json;
 use crate::limits::RECORD_TEXT_BYTES_MAX;
+use crate::outline::{FieldError, Follow, Located, Outline, Relatives, Segment};
 use crate::parsing::invalid;
 use crate::schema::Version;
 use crate::state::Registry;
 use crate::wire::{Framed, Part, SchemaId};
+
+/// Changes the values at a path of a JSON text. It returns `None` if nothing changes.
+pub type Change<'a> = &'a dyn Fn(&[u8], &[Segment]) -> Checked<Option<Vec<u8>>>;
 
 /// Encodes and decodes with one schema.
 #[derive(Debug)]
@@ -25,6 +29,8 @@ pub struct Codec {
     /// The Protobuf message that is encoded.
     indexes: Vec<usize>,
     branch_names: OnceLock<Vec<String>>,
+    outline: OnceLock<Arc<Outline>>,
+    relatives: Relatives,
 }
 
 impl Registry {
@@ -63,6 +69,8 @@ impl Codec {
             parsed,
             indexes: vec![0],
             branch_names: OnceLock::new(),
+            outline: OnceLock::new(),
+            relatives: Relatives::default(),
         }
     }
 
@@ -251,5 +259,83 @@ impl Codec {
                 Err(error) => Err(format!("not JSON: {error}")),
             },
         }
+    }
+}
+
+/// The fields of a schema, as transforms use them.
+impl Codec {
+    /// The shape of the JSON form.
+    pub fn outline(&self) -> &Arc<Outline> {
+        self.outline.get_or_init(|| {
+            Arc::new(match &*self.parsed {
+                Parsed::Avro(it) => it.outline(),
+                Parsed::Protobuf(it) => it.outline(),
+                Parsed::Json(it) => it.outline(),
+            })
+        })
+    }
+
+    /// Sets the other versions of its subject, through which [`Self::locate`] follows a field.
+    #[must_use]
+    pub fn with_relatives(self, relatives: Relatives) -> Self {
+        Self { relatives, ..self }
+    }
+
+    /// Identifies the Protobuf message that a key or a value holds. The other formats have one.
+    pub fn message_of(&self, framed: &Framed<'_>) -> Checked<usize> {
+        let Parsed::Protobuf(file) = &*self.parsed else {
+            return Ok(0);
+        };
+        let message = file.message_of(&mut &framed.payload.concat()[..])?;
+        let mut roots = self.outline().roots.iter();
+        let found = roots.position(|it| it.name == message.full_name());
+        found.ok_or_else(|| format!("the schema has no message {}", message.full_name()))
+    }
+
+    /// The messages that records are likely to hold: the first, and those that no other contains.
+    pub fn likely_messages(&self) -> Vec<usize> {
+        let roots = self.outline().roots.iter().enumerate();
+        roots
+            .filter_map(|(at, it)| it.is_likely.then_some(at))
+            .collect()
+    }
+
+    /// Finds a path in one of the messages of [`Self::message_of`].
+    pub fn locate(
+        &self,
+        message: usize,
+        path: &[Segment],
+        follow: Follow,
+    ) -> std::result::Result<Located, FieldError> {
+        self.outline()
+            .locate(message, &self.relatives, path, follow)
+    }
+
+    /// Adds the fields that a JSON form lacks and its message requires, with blank values.
+    pub fn complete(&self, message: usize, json: &[u8]) -> Checked<Vec<u8>> {
+        if json.len() > RECORD_TEXT_BYTES_MAX {
+            return Err(format!("it exceeds {RECORD_TEXT_BYTES_MAX} bytes as JSON"));
+        }
+        let (outline, mut value) = (self.outline(), Json::parse(&String::from_utf8_lossy(json))?);
+        let mut budget = Budget::for_record(json.len());
+        outline.complete(outline.roots[message].node, &mut value, &mut budget)?;
+        Ok(value.to_string().into_bytes())
+    }
+
+    /// Changes the fields on these paths of a Protobuf record, and keeps its other bytes. Returns
+    /// `None` for the other formats, whose JSON form has all that a record has.
+    pub fn edit(
+        &self,
+        original: &Framed<'_>,
+        paths: &[Vec<Segment>],
+        change: Change<'_>,
+    ) -> Checked<Option<Vec<u8>>> {
+        let Parsed::Protobuf(file) = &*self.parsed else {
+            return Ok(None);
+        };
+        let edited = file.edit(&original.payload.concat(), paths, change)?;
+        let outside_header = edited.strip_prefix(original.payload[0]);
+        let payload = outside_header.ok_or("its schema header is invalid")?;
+        Ok(Some([original.prefix, payload].concat()))
     }
 }

@@ -2,45 +2,70 @@
 
 use super::json;
 use super::parameters::{ParameterError, ParameterReader};
-use super::path::Field;
+use crate::reason::Reason;
+use crate::schemas::{Path, Typed};
 
-/// The field to mask and its replacement.
+/// What replaces a field's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mask {
-    field: Field,
     with: String,
     keep_last: usize,
 }
 
-const NOT_JSON: &str = "the value is not JSON, so it cannot be masked";
+impl Default for Mask {
+    fn default() -> Self {
+        Self {
+            with: "***".to_owned(),
+            keep_last: 0,
+        }
+    }
+}
 
 impl Mask {
     pub(super) fn read(reader: &mut ParameterReader<'_>) -> Result<Self, ParameterError> {
         Ok(Self {
-            field: Field::read(reader)?,
-            with: reader.take("with").unwrap_or_else(|| "***".to_owned()),
+            with: reader.take("with").unwrap_or_else(|| Self::default().with),
             keep_last: reader.number("keep-last")?.unwrap_or(0),
         })
     }
 
-    /// The value with its field masked; none if it has no such field.
+    /// The encoded value with its fields masked; none if it has no such field.
+    pub(super) fn apply_typed(
+        &self,
+        typed: &Typed<'_>,
+        value: &[u8],
+    ) -> Result<Option<Vec<u8>>, Reason> {
+        let edited = typed.edit(&|json, path| {
+            self.apply(json, &[path.to_vec()], &[])
+                .map_err(|it| it.text)
+        })?;
+        if let Some(edited) = edited {
+            return Ok((edited != value).then_some(edited));
+        }
+        let json = typed.decode(&[])?;
+        match self.apply(&json, &typed.paths, typed.schema.wrappers())? {
+            Some(masked) => typed.encode(Some(&json), &masked),
+            None => Ok(None),
+        }
+    }
+
+    /// The JSON value with the fields on these paths masked; none if it has no such field. A null
+    /// has nothing to hide, and stays.
     pub(super) fn apply(
         &self,
         value: &[u8],
+        paths: &[Path],
         wrappers: &[String],
-    ) -> Result<Option<Vec<u8>>, &'static str> {
+    ) -> Result<Option<Vec<u8>>, Reason> {
+        json::check_is_no_number(value)?;
         let start = value.as_ptr().addr();
         let mut fields = Vec::new();
-        let is_json = self.field.0.iter().all(|path| {
-            json::each(value, path, wrappers, |raw| {
+        json::each_field(value, paths, wrappers, |raw| {
+            if raw != "null" {
                 let from = raw.as_ptr().addr() - start;
                 fields.push((from..from + raw.len(), self.masked(raw)));
-            })
-        });
-
-        if !is_json {
-            return Err(NOT_JSON);
-        }
+            }
+        })?;
         if fields.is_empty() {
             return Ok(None);
         }
@@ -61,7 +86,11 @@ impl Mask {
     }
 
     fn masked(&self, raw: &str) -> String {
-        let text = serde_json::from_str::<String>(raw).unwrap_or_else(|_no_text| raw.to_owned());
+        // Only a string and a number have last characters of their own.
+        let text = match raw.as_bytes().first() {
+            Some(b'-' | b'0'..=b'9') => raw.to_owned(),
+            _ => serde_json::from_str::<String>(raw).unwrap_or_default(),
+        };
         let length = text.chars().count();
         // Mask short values completely, or `keep-last` would reveal most of them.
         let kept = if length >= self.keep_last.saturating_mul(2) {

@@ -2,21 +2,26 @@
 //!
 //! | name | parameters |
 //! |---|---|
-//! | `filter-json` | `field`, a predicate |
+//! | `filter-json` | `field`, a predicate; `optional` |
 //! | `filter-key` | a predicate |
 //! | `filter-header` | `header`, a predicate |
-//! | `mask-json` | `field`; `with`, `keep-last` |
+//! | `mask-json` | `field`; `with`, `keep-last`, `optional` |
+//! | `keep-json` | `fields`; `optional` |
 //! | `dedup` | `count`, `age` |
 //!
 //! `jq` and the transforms of connectors are built in too. They run in a child process.
 
+mod binding;
+pub(crate) mod concealment;
 mod dedup;
 mod isolated;
 mod json;
+mod keep;
 mod mask;
 mod parameters;
 mod path;
 mod predicate;
+mod program;
 mod trial;
 
 use std::borrow::Cow;
@@ -37,10 +42,11 @@ use crate::inspect::Kind;
 use crate::item::Item;
 use crate::module::Parameters;
 use crate::pass::Pass;
-use crate::schemas::{Content, Frame, SchemaReader};
+use crate::reason::Reason;
+use crate::schemas::{Bindings, Content, Frame, Path, SchemaReader, Typed};
 
 /// The steps that run in this process, each with what it does. No module can have their names.
-pub const NATIVE_STEPS: [(&str, &str); 5] = [
+pub const NATIVE_STEPS: [(&str, &str); 6] = [
     (
         "filter-json",
         "filters records by a field of their JSON value",
@@ -48,6 +54,10 @@ pub const NATIVE_STEPS: [(&str, &str); 5] = [
     ("filter-key", "filters records by their key"),
     ("filter-header", "filters records by a header"),
     ("mask-json", "masks a field of the JSON value"),
+    (
+        "keep-json",
+        "keeps only the listed fields of the JSON value",
+    ),
     (
         "dedup",
         "drops duplicates by key, or by value if there is no key",
@@ -72,7 +82,11 @@ enum Operation {
         header: String,
         predicate: Predicate,
     },
-    MaskJson(Mask),
+    MaskJson {
+        field: Field,
+        mask: Mask,
+    },
+    KeepJson(Vec<Field>),
     Dedup(Dedup),
     Isolated(Isolated),
 }
@@ -82,9 +96,6 @@ enum Verdict {
     Keep,
     Drop,
     Replace(Vec<u8>),
-    Reject(String),
-    /// The record is dropped and counts as failed, but it does not fail its batch.
-    NotJson,
 }
 
 impl Verdict {
@@ -117,7 +128,11 @@ impl Native {
                 header: reader.required("header")?,
                 predicate: Predicate::read(&mut reader)?,
             },
-            "mask-json" => Operation::MaskJson(Mask::read(&mut reader)?),
+            "mask-json" => Operation::MaskJson {
+                field: Field::read(&mut reader)?,
+                mask: Mask::read(&mut reader)?,
+            },
+            "keep-json" => Operation::KeepJson(keep::read_fields(&mut reader)?),
             _ => Operation::Dedup(Dedup::read(&mut reader)?),
         };
 
@@ -169,7 +184,7 @@ impl Native {
     pub fn kind(&self) -> Kind {
         match &self.operation {
             Operation::Isolated(step) => step.kind,
-            Operation::MaskJson(_) => Kind::Map,
+            Operation::MaskJson { .. } | Operation::KeepJson(_) => Kind::Map,
             Operation::FilterJson { .. }
             | Operation::FilterKey(_)
             | Operation::FilterHeader { .. }
@@ -189,7 +204,8 @@ impl Native {
             Operation::FilterJson { .. }
             | Operation::FilterKey(_)
             | Operation::FilterHeader { .. }
-            | Operation::MaskJson(_)
+            | Operation::MaskJson { .. }
+            | Operation::KeepJson(_)
             | Operation::Isolated(_) => None,
         }
     }
@@ -205,50 +221,29 @@ impl Native {
     /// The key or the value that this step decodes, if that has a schema id.
     pub(crate) fn frame<'i>(&self, item: &'i Item<'_>) -> Option<Frame<'i>> {
         match &self.operation {
-            Operation::FilterJson { .. } | Operation::MaskJson(_) | Operation::Isolated(_) => {
-                Frame::of_value(item)
-            }
+            Operation::FilterJson { .. }
+            | Operation::MaskJson { .. }
+            | Operation::KeepJson(_)
+            | Operation::Isolated(_) => Frame::of_value(item),
             Operation::FilterKey(predicate) if predicate.reads_content() => Frame::of_key(item),
             Operation::FilterKey(_) | Operation::FilterHeader { .. } | Operation::Dedup(_) => None,
         }
     }
 
-    fn content<'i>(
-        &self,
-        schemas: &mut SchemaReader,
-        item: &'i Item<'_>,
-        path: &[String],
-    ) -> Result<Content<'i>, Fault> {
-        schemas.read(self.frame(item), path).map_err(|cause| Fault {
-            module: self.name.to_owned(),
-            index: None,
-            cause,
-        })
-    }
-
-    /// Masks a refused record, if this step is a mask and the value is readable. The value becomes
-    /// JSON if its schema does not allow the mask.
-    pub(crate) fn mask(
-        &self,
-        schemas: &mut SchemaReader,
-        item: &mut Item<'_>,
-    ) -> Result<(), Fault> {
-        let (Operation::MaskJson(mask), Some(value)) = (&self.operation, &item.value) else {
-            return Ok(());
-        };
-        let masked = match self.content(schemas, item, &[])? {
-            Content::Decoded(decoded) => {
-                let json = mask.apply(&decoded.json, decoded.schema.wrappers());
-                json.ok()
-                    .flatten()
-                    .and_then(|json| decoded.encode(&json).unwrap_or(Some(json)))
+    /// The paths of its fields in a value without a schema.
+    fn paths(&self) -> Vec<Path> {
+        match &self.operation {
+            Operation::FilterJson { field, .. } | Operation::MaskJson { field, .. } => {
+                field.readings.clone()
             }
-            Content::Bytes(_) | Content::Unreadable(_) => mask.apply(value, &[]).ok().flatten(),
-        };
-        if let Some(masked) = masked {
-            item.value = Some(Cow::Owned(masked));
+            Operation::KeepJson(fields) => {
+                fields.iter().flat_map(|it| it.readings.clone()).collect()
+            }
+            Operation::FilterKey(_)
+            | Operation::FilterHeader { .. }
+            | Operation::Dedup(_)
+            | Operation::Isolated(_) => Vec::new(),
         }
-        Ok(())
     }
 
     pub(crate) fn run<'a>(
@@ -258,49 +253,52 @@ impl Native {
         items: Vec<Item<'a>>,
         pass: &mut Pass<'_, 'a>,
     ) -> Result<(), Fault> {
+        let mut bindings = Bindings::of(self);
         if let Operation::Isolated(step) = &self.operation {
-            return step.run_decoding(schemas, &items, pass);
+            return step.run_decoding(schemas, &mut bindings, &items, pass);
         }
-        let path = if let Operation::FilterJson { field, .. } = &self.operation {
-            field.leading_names()
-        } else {
-            Vec::new()
-        };
+        let paths = self.paths();
         for mut item in items {
-            let verdict = self.judge(state, &item, self.content(schemas, &item, &path)?);
+            let content = schemas.open(self.frame(&item), &mut bindings);
+            let verdict = match content.map_err(|cause| pass.fault(None, cause))? {
+                Content::Bytes(unknown_schema) => {
+                    let verdict = self.judge(state, &item, None, &paths);
+                    verdict.map_err(|reason| unknown_schema.unwrap_or(reason))
+                }
+                Content::Typed(typed) => self.judge(state, &item, Some(&typed), &typed.paths),
+                Content::Unreadable(reason) => Err(reason),
+            };
             match verdict {
-                Verdict::Keep => pass.emitted.push(item),
-                Verdict::Drop => {}
-                Verdict::Replace(value) => {
+                Ok(Verdict::Keep) => pass.emitted.push(item),
+                Ok(Verdict::Drop) => {}
+                Ok(Verdict::Replace(value)) => {
                     item.value = Some(Cow::Owned(value));
                     pass.emitted.push(item);
                 }
-                Verdict::Reject(reason) => {
+                Err(reason) => {
                     if !pass.refuse(&item, reason) {
                         break;
                     }
                 }
-                Verdict::NotJson => pass.not_json += 1,
             }
         }
         Ok(())
     }
 
-    fn judge(&self, state: &mut HostState, item: &Item<'_>, content: Content<'_>) -> Verdict {
-        let (decoded, unknown_schema) = match content {
-            Content::Bytes(reason) => (None, reason),
-            Content::Decoded(decoded) => (Some(decoded), None),
-            Content::Unreadable(reason) => return Verdict::Reject(reason),
-        };
-        let json = decoded.as_ref().map(|it| &it.json[..]);
-        let wrappers = decoded.as_ref().map(|it| it.schema.wrappers());
-        let wrappers = wrappers.unwrap_or_default();
-
-        match (&self.operation, item.value.as_deref()) {
+    fn judge(
+        &self,
+        state: &mut HostState,
+        item: &Item<'_>,
+        typed: Option<&Typed<'_>>,
+        paths: &[Path],
+    ) -> Result<Verdict, Reason> {
+        let wrappers = typed.map(|it| it.schema.wrappers()).unwrap_or_default();
+        let replace = |value: Option<Vec<u8>>| value.map_or(Verdict::Keep, Verdict::Replace);
+        Ok(match (&self.operation, item.value.as_deref()) {
             (Operation::Isolated(_), _) => unreachable!("it runs whole batches"),
             (Operation::Dedup(dedup), _) => Verdict::keep_if(dedup.admit(state, item)),
-            (Operation::FilterKey(predicate), _) => Verdict::keep_if(match json {
-                Some(key) => predicate.matches_whole_json(key),
+            (Operation::FilterKey(predicate), _) => Verdict::keep_if(match typed {
+                Some(key) => predicate.matches_whole_json(&key.decode(&[])?),
                 None => predicate.matches_bytes(item.key.as_deref()),
             }),
             // Tombstones pass the value and header filters, so that deletions are not lost.
@@ -312,25 +310,27 @@ impl Native {
                     predicate.matches_any(named.map(|found| found.value.unwrap_or_default())),
                 )
             }
-            (Operation::FilterJson { field, predicate }, Some(value)) => {
-                match predicate.matches_json(json.unwrap_or(value), field, wrappers) {
-                    Some(passes) => Verdict::keep_if(passes),
-                    None if json.is_some() => {
-                        Verdict::Reject("the decoded value is not valid JSON".to_owned())
-                    }
-                    None => unknown_schema.map_or(Verdict::NotJson, Verdict::Reject),
+            (Operation::FilterJson { predicate, .. }, Some(value)) => {
+                let json = typed
+                    .map(|it| it.decode(&path::leading_names(paths)))
+                    .transpose()?;
+                Verdict::keep_if(predicate.matches_json(
+                    json.as_deref().unwrap_or(value),
+                    paths,
+                    wrappers,
+                )?)
+            }
+            (Operation::MaskJson { mask, .. }, Some(value)) => replace(match typed {
+                Some(typed) => mask.apply_typed(typed, value)?,
+                None => mask.apply(value, paths, wrappers)?,
+            }),
+            (Operation::KeepJson(_), Some(value)) => replace(match typed {
+                Some(typed) => {
+                    let kept = keep::apply(&typed.decode(&[])?, paths, wrappers)?;
+                    typed.encode(None, &typed.with_required(&kept)?)?
                 }
-            }
-            (Operation::MaskJson(mask), Some(value)) => {
-                let masked = match (mask.apply(json.unwrap_or(value), wrappers), &decoded) {
-                    (Ok(Some(masked)), Some(decoded)) => decoded.encode(&masked),
-                    (Ok(masked), _) => Ok(masked),
-                    (Err(reason), _) => Err(unknown_schema.unwrap_or_else(|| reason.to_owned())),
-                };
-                masked.map_or_else(Verdict::Reject, |it| {
-                    it.map_or(Verdict::Keep, Verdict::Replace)
-                })
-            }
-        }
+                None => Some(keep::apply(value, paths, wrappers)?),
+            }),
+        })
     }
 }

@@ -64,6 +64,15 @@ impl<'p> ParameterReader<'p> {
         }
     }
 
+    pub(super) fn flag(&mut self, name: &'static str) -> Result<Option<bool>, ParameterError> {
+        let Some(text) = self.take(name) else {
+            return Ok(None);
+        };
+        let flag = text.trim().parse();
+        flag.map(Some)
+            .map_err(|_other| self.error(format!("{name} is true or false")))
+    }
+
     /// A time: `500ms`, `5s`, `10m`, `2h`, `1d`; a bare number is seconds.
     pub(super) fn time(&mut self, name: &'static str) -> Result<Option<Duration>, ParameterError> {
         let Some(text) = self.take(name) else {

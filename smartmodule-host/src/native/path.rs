@@ -2,46 +2,55 @@
 //! Pointer.
 
 use super::parameters::{ParameterError, ParameterReader};
+use crate::schemas::{Path, Segment};
 
-/// One level of a path.
+/// A field as the user has named it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Segment {
-    /// A member of an object; in an array, that member of every element.
-    Name(String),
-    /// An element of an array, or the member of an object that has this number as its name.
-    Index(usize),
-    /// Every element or member.
-    Any,
+pub(super) struct Field {
+    pub(super) text: String,
+    /// Its possible readings. For example, `/card` is a JSON Pointer but may also be a member's name.
+    pub(super) readings: Vec<Path>,
+    /// Whether a schema may lack it.
+    pub(super) is_optional: bool,
 }
 
-/// The possible readings of a `field`. For example, `/card` is a JSON Pointer but may also be a
-/// member's name.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Field(pub(super) Vec<Vec<Segment>>);
-
 impl Field {
+    /// Reads the parameters `field` and `optional`.
     pub(super) fn read(reader: &mut ParameterReader<'_>) -> Result<Self, ParameterError> {
         let text = reader.required("field")?;
-        let parsed = parse(&text).map_err(|cause| {
+        let is_optional = reader.flag("optional")?.unwrap_or(false);
+        Self::new(reader, &text, is_optional)
+    }
+
+    pub(super) fn new(
+        reader: &ParameterReader<'_>,
+        text: &str,
+        is_optional: bool,
+    ) -> Result<Self, ParameterError> {
+        let parsed = parse(text).map_err(|cause| {
             reader.error(format!(
                 "field: {text}: {cause}; write a path such as customer.card, items[0].card or ['a.b']"
             ))
         })?;
         let literal = text.split('.').map(|name| Segment::Name(name.to_owned()));
-        let mut paths = vec![parsed, literal.collect()];
-        paths.dedup();
-        Ok(Self(paths))
+        let mut readings = vec![parsed, literal.collect()];
+        readings.dedup();
+        Ok(Self {
+            text: text.to_owned(),
+            readings,
+            is_optional,
+        })
     }
+}
 
-    /// The names with which the path begins. Its literal reading names no other field in Avro or
-    /// Protobuf, because those have no punctuation.
-    pub(super) fn leading_names(&self) -> Vec<String> {
-        let names = self.0[0].iter().map_while(|segment| match segment {
-            Segment::Name(name) => Some(name.clone()),
-            Segment::Index(_) | Segment::Any => None,
-        });
-        names.collect()
-    }
+/// The names with which all these paths begin.
+pub(super) fn leading_names(paths: &[Path]) -> Vec<String> {
+    let first = paths.first().into_iter().flatten().enumerate();
+    let common =
+        first.take_while(|(at, segment)| paths.iter().all(|it| it.get(*at) == Some(segment)));
+    common
+        .map_while(|(_, segment)| segment.name().map(str::to_owned))
+        .collect()
 }
 
 fn parse(text: &str) -> Result<Vec<Segment>, &'static str> {

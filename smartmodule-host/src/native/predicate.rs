@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use super::json;
 use super::parameters::{ParameterError, ParameterReader};
-use super::path::{Field, Segment};
+use crate::reason::Reason;
+use crate::schemas::{Path, ValueKind};
 
 /// A condition, optionally negated.
 #[derive(Clone, Debug, PartialEq)]
@@ -53,8 +54,8 @@ impl Predicate {
             }
         }
 
-        let mut inverted = flag(reader, "not")?.unwrap_or(false);
-        if let Some(exists) = flag(reader, "exists")? {
+        let mut inverted = reader.flag("not")?.unwrap_or(false);
+        if let Some(exists) = reader.flag("exists")? {
             found.push(Condition::Exists);
             inverted ^= !exists;
         }
@@ -83,27 +84,53 @@ impl Predicate {
         found.any(|found| self.is_met(found)) != self.inverted
     }
 
-    /// Evaluates a field of a JSON value. Returns `None` if the value is not JSON.
+    /// Evaluates the fields on these paths of a JSON value.
     pub(super) fn matches_json(
         &self,
         value: &[u8],
-        field: &Field,
+        paths: &[Path],
         wrappers: &[String],
-    ) -> Option<bool> {
+    ) -> Result<bool, Reason> {
         let mut met = false;
-        let mut visit = |raw: &str| {
+        json::each_field(value, paths, wrappers, |raw| {
             met |= self.is_met_by_json(raw);
             if raw.starts_with('[') {
-                json::each(raw.as_bytes(), &[Segment::Any], wrappers, |element| {
-                    met |= self.is_met_by_json(element);
-                });
+                json::each_element(raw, wrappers, |element| met |= self.is_met_by_json(element));
             }
+        })?;
+        Ok(met != self.inverted)
+    }
+
+    /// Why no value of a field that holds these kinds can meet the condition.
+    pub(super) fn mismatch(&self, kinds: &[ValueKind]) -> Option<&'static str> {
+        let can_match = |kind: &ValueKind| match &self.condition {
+            Condition::Exists | Condition::Prefix(_) | Condition::Contains(_) => true,
+            Condition::Above(_) | Condition::Below(_) => {
+                matches!(kind, ValueKind::Open | ValueKind::Number)
+            }
+            Condition::OneOf(texts) => texts.iter().any(|text| {
+                text == "null"
+                    || match kind {
+                        ValueKind::Open | ValueKind::Symbol => true,
+                        ValueKind::Number => text.parse::<f64>().is_ok(),
+                        ValueKind::Time => text.parse::<f64>().is_err(),
+                        ValueKind::Boolean => text.parse::<bool>().is_ok(),
+                        ValueKind::Nested => text.starts_with(['{', '[']),
+                    }
+            }),
         };
-        let is_json = field
-            .0
-            .iter()
-            .all(|path| json::each(value, path, wrappers, &mut visit));
-        is_json.then_some(met != self.inverted)
+        if kinds.iter().any(can_match) {
+            return None;
+        }
+        Some(match kinds.first()? {
+            ValueKind::Time => {
+                "holds a date or a time as ISO 8601 text, which no number matches. Test it with prefix: 2026-01, or compare texts with jq"
+            }
+            ValueKind::Number => "holds a number. Compare it with one",
+            ValueKind::Boolean => "holds a boolean. Test it with equals: true",
+            ValueKind::Open | ValueKind::Symbol => "holds no number. Test it with equals or one-of",
+            ValueKind::Nested => "holds other fields. Name one of them",
+        })
     }
 
     /// Evaluates a whole JSON text. A string is compared without its quotes.
@@ -196,18 +223,4 @@ impl Decimal {
 
 fn contains(bytes: &[u8], needle: &[u8]) -> bool {
     needle.is_empty() || bytes.windows(needle.len()).any(|part| part == needle)
-}
-
-fn flag(
-    reader: &mut ParameterReader<'_>,
-    name: &'static str,
-) -> Result<Option<bool>, ParameterError> {
-    let Some(text) = reader.take(name) else {
-        return Ok(None);
-    };
-    match text.trim() {
-        "true" => Ok(Some(true)),
-        "false" => Ok(Some(false)),
-        _ => Err(reader.error(format!("{name} is true or false"))),
-    }
 }

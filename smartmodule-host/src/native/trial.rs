@@ -19,7 +19,7 @@ impl Native {
             output = self.selecting_all().try_on(samples, schemas)?;
         }
         // A mask leaves a message without its field alone, which shows nothing.
-        let is_mask = matches!(self.operation, Operation::MaskJson(_));
+        let is_mask = matches!(self.operation, Operation::MaskJson { .. });
         if output
             .items
             .iter()
@@ -62,6 +62,9 @@ impl Native {
             steps: vec![Step::Native(self)],
         }));
         session.set_schemas(Some(Arc::clone(schemas)));
-        session.run(items.collect(), OnRefusal::LeaveOut).ok()
+        let mut output = session.run(items.collect(), OnRefusal::LeaveOut).ok()?;
+        // The step is not meant for a message that lacks its fields.
+        output.refused.retain(|it| !it.is_unbound);
+        Some(output)
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The program that runs a chain provides the schemas, through a [`SchemaSource`].
 
+mod fields;
 mod frame;
 mod reader;
 #[cfg(feature = "schemas")]
@@ -12,10 +13,11 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 #[cfg(feature = "schemas")]
-pub use thalweg_registry::{Codec, Part, SchemaId};
+pub use thalweg_registry::{Codec, Part, Relatives, SchemaId};
 
+pub use self::fields::{Change, Located, MissingField, Path, Segment, ValueKind};
 pub use self::frame::{Frame, SchemaRef};
-pub(crate) use self::reader::{Content, Decoded, SchemaReader};
+pub(crate) use self::reader::{Bindings, Content, SchemaReader, Typed};
 
 /// Converts between the encoding of one schema and JSON.
 pub trait Schema: Debug + Send + Sync {
@@ -35,6 +37,40 @@ pub trait Schema: Debug + Send + Sync {
         before: &[u8],
         after: &[u8],
     ) -> Result<Option<Vec<u8>>, String>;
+
+    /// Changes the fields on these paths, and keeps the other bytes. Returns `None` if the JSON form
+    /// has all that the data has, so that [`Self::write`] loses nothing.
+    ///
+    /// # Errors
+    /// The data or a changed field does not match the schema.
+    fn edit(
+        &self,
+        frame: Frame<'_>,
+        paths: &[Path],
+        change: Change<'_>,
+    ) -> Result<Option<Vec<u8>>, String>;
+
+    /// Identifies the Protobuf message that the data holds. The other formats have one.
+    ///
+    /// # Errors
+    /// The schema has no such message.
+    fn message(&self, frame: Frame<'_>) -> Result<usize, String>;
+
+    /// The messages that records are likely to hold.
+    fn messages(&self) -> Vec<usize>;
+
+    /// Finds a path in a message, and follows it through renames. A field that still has its name
+    /// is only followed if the step `hides` it, as a new field may have taken over that name.
+    ///
+    /// # Errors
+    /// The message lacks the field, and may have it under a name that is not known.
+    fn find(&self, message: usize, path: &[Segment], hides: bool) -> Result<Located, MissingField>;
+
+    /// Adds the fields that a JSON form lacks and its message requires, with blank values.
+    ///
+    /// # Errors
+    /// The text is too large, or is not JSON.
+    fn with_required(&self, message: usize, json: &[u8]) -> Result<Vec<u8>, String>;
 
     /// The sorted names of the members that only wrap a value, and which a path may leave out.
     fn wrappers(&self) -> &[String];
@@ -74,6 +110,15 @@ pub trait SchemaSource: Debug + Send + Sync {
     /// # Errors
     /// The variants of [`NoSchema`] say what becomes of the record.
     fn find(&self, schema: SchemaRef) -> Lookup;
+
+    /// As [`Self::find`], but past all caches. A version that was registered since may explain why
+    /// the schema lacks a field.
+    ///
+    /// # Errors
+    /// As [`Self::find`].
+    fn find_again(&self, schema: SchemaRef) -> Lookup {
+        self.find(schema)
+    }
 }
 
 /// These are schemas that were fetched before the run.

@@ -3,6 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "a setup failure fails the test")]
 
 mod cache;
+#[cfg(feature = "schemas")]
+mod evolution;
 mod hostile;
 mod kinds;
 mod native;

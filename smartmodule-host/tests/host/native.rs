@@ -33,7 +33,13 @@ const ORDERS: [&str; 5] = [
 #[test]
 fn records_are_found_by_a_field() {
     let passing = |parameters: &[(&str, &str)]| {
-        let passed = run(native("filter-json", parameters), &ORDERS).unwrap();
+        let mut session = session(vec![native("filter-json", parameters)]);
+        let output = session.run(items(&ORDERS), OnRefusal::LeaveOut).unwrap();
+        assert_eq!(
+            Vec::from_iter(output.refused.iter().map(|it| it.index)),
+            [3]
+        );
+        let passed = texts(&output);
         let indexes = passed
             .iter()
             .map(|text| ORDERS.iter().position(|order| order == text));
@@ -265,12 +271,138 @@ fn numbers_are_equal_by_value_and_text_stays_text() {
         ("equals", "10", "\"10.0\"", false),
         ("equals", "9007199254740993", "9007199254740992", false),
         ("equals", "b", r#"["a", "b"]"#, true),
-        ("equals", "1", "1, no JSON", false),
         ("one-of", "['DE', 'FR']", "\"FR\"", true),
         ("one-of", "1, 2", "2.0", true),
     ] {
         let filter = native("filter-json", &[("field", "n"), (test, wanted)]);
         let passed = run(filter, &[&format!("{{\"n\": {found}}}")]).unwrap();
         assert_eq!(passed.len(), usize::from(passes), "{wanted} and {found}");
+    }
+}
+
+/// The result of a step for one value, or why the step rejects it.
+fn outcome(step: Step, value: &str) -> Result<String, String> {
+    let mut output = session(vec![step])
+        .run(items(&[value]), OnRefusal::Stop)
+        .unwrap();
+    output
+        .refused
+        .pop()
+        .map_or_else(|| Ok(texts(&output).concat()), |it| Err(it.text))
+}
+
+#[test]
+fn a_value_whose_fields_cannot_be_seen_is_rejected_by_every_step() {
+    for (value, cause) in [
+        (r#"{"after": {"card": "4111"}, "n": NaN}"#, "not JSON"),
+        ("\u{feff}{\"after\": {\"card\": \"4111\"}}", "not JSON"),
+        (r#"{"n": 1, no JSON}"#, "not JSON"),
+        (r#""{\"after\": {\"card\": \"4111\"}}""#, "fromjson"),
+    ] {
+        for step in [
+            native(
+                "filter-json",
+                &[("field", "after.card"), ("equals", "4111")],
+            ),
+            native("mask-json", &[("field", "after.card")]),
+            native("keep-json", &[("fields", "n")]),
+        ] {
+            assert!(outcome(step, value).unwrap_err().contains(cause), "{value}");
+        }
+    }
+    let mask = native("mask-json", &[("field", "after.card")]);
+    assert!(
+        outcome(mask.clone(), "4111")
+            .unwrap_err()
+            .contains("no fields")
+    );
+    let error = outcome(mask, r#"{"after": "{\"card\": \"4111\"}"}"#).unwrap_err();
+    assert!(error.contains("inside a string"), "{error}");
+}
+
+#[test]
+fn steps_find_their_fields_in_the_payload_of_connect() {
+    let value = r#"{"schema":{"type":"struct"},"payload":{"id":1,"card":"4111"}}"#;
+    for (step, expected) in [
+        (
+            native("mask-json", &[("field", "card")]),
+            value.replace("4111", "***"),
+        ),
+        (
+            native("mask-json", &[("field", "payload.card")]),
+            value.replace("4111", "***"),
+        ),
+        (
+            native("keep-json", &[("fields", "id")]),
+            value.replace(r#","card":"4111""#, ""),
+        ),
+        (
+            native("filter-json", &[("field", "id"), ("equals", "1")]),
+            value.to_owned(),
+        ),
+    ] {
+        assert_eq!(outcome(step, value), Ok(expected));
+    }
+    let error = outcome(native("jq", &[("filter", "del(.card)")]), value).unwrap_err();
+    assert!(error.contains(".payload"), "{error}");
+}
+
+#[test]
+fn a_mask_keeps_null_and_shows_the_end_only_of_a_text_or_a_number() {
+    for (value, expected) in [
+        ("null", "null"),
+        ("41115", "\"***15\""),
+        ("[4111]", "\"***\""),
+        ("false", "\"***\""),
+    ] {
+        let mask = native("mask-json", &[("field", "c"), ("keep-last", "2")]);
+        assert_eq!(
+            outcome(mask, &format!("{{\"c\":{value}}}")),
+            Ok(format!("{{\"c\":{expected}}}"))
+        );
+    }
+}
+
+#[test]
+fn only_listed_fields_are_kept() {
+    let value = r#"{"id": 1.0, "card": "x", "to": {"city": "A", "street": "x"}, "by": "x", "lines": [{"sku": 1, "note": "x"}, "x"]}"#;
+    let keep = native(
+        "keep-json",
+        &[("fields", "id, to.city, by.name, lines.sku, absent")],
+    );
+    assert_eq!(
+        outcome(keep, value).unwrap(),
+        r#"{"id":1.0,"to":{"city":"A"},"lines":[{"sku":1}]}"#
+    );
+}
+
+#[test]
+fn a_dead_letter_lacks_what_a_later_step_would_hide() {
+    let jq = |filter| native("jq", &[("filter", filter)]);
+    let (value, broken) = (
+        r#"{"card":"4111","a":"{\"b\":1}"}"#,
+        r#"{"card":"4111","a":NaN}"#,
+    );
+    let masked = value.replace("4111", "***");
+    for (later, input, expected) in [
+        (jq("select(.n > 1)"), value, value),
+        (jq("select(.n > 1)"), broken, broken),
+        (jq("del(.card)"), value, &masked),
+        (jq("del(.card)"), broken, ""),
+        (jq("{id}"), value, ""),
+        (native("mask-json", &[("field", "card")]), value, &masked),
+        (native("mask-json", &[("field", "card")]), broken, ""),
+        (native("keep-json", &[("fields", "id")]), value, "{}"),
+    ] {
+        let rejecting = native("filter-json", &[("field", "a.b"), ("exists", "true")]);
+        let result = session(vec![rejecting, later])
+            .run_keeping_refused(items(&[input]), OnRefusal::LeaveOut);
+        let (output, letters) = result.unwrap();
+        assert_eq!(
+            letters[0].value.as_deref(),
+            Some(expected.as_bytes()),
+            "{input}"
+        );
+        assert_eq!(output.refused[0].is_withheld, expected.is_empty());
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use thalweg_model::batch::Headers;
 use thalweg_smartmodule_host::schemas::{
-    Codec, Lookup, NoSchema, Part, SchemaId, SchemaRef, SchemaSource,
+    Codec, Lookup, NoSchema, Part, Relatives, SchemaId, SchemaRef, SchemaSource,
 };
 use thalweg_smartmodule_host::{Item, OnRefusal, Session, Step};
 
@@ -15,7 +15,7 @@ const AVRO: &str = r#"{"type": "record", "name": "Order", "fields": [
     {"name": "n", "type": "long"}, {"name": "card", "type": "string"}]}"#;
 const PROTOBUF: &str =
     r#"syntax = "proto3"; message Other {} message Order { int64 n = 1; string card = 2; }"#;
-const JSON: &str = r#"{"properties": {"n": {"type": "integer"}}}"#;
+const JSON: &str = r#"{"properties": {"n": {"type": "integer"}, "card": {"type": "string"}}}"#;
 
 /// The format, the schema, the message indexes, and an order with the card 4111.
 const ORDERS: [(&str, &str, &str, &str); 3] = [
@@ -85,7 +85,10 @@ fn filters_and_masks_keep_the_format_and_the_place_of_the_id() {
                 (filter("card", "4111", "false"), vec![value.clone()]),
                 (filter("card", "4111", "true"), vec![]),
                 (filter("n", "8", "true"), vec![value.clone()]),
-                (mask("other"), vec![value.clone()]),
+                (
+                    native("mask-json", &[("field", "other"), ("optional", "true")]),
+                    vec![value.clone()],
+                ),
                 (mask("card"), vec![value.replace("4111", "**11")]),
             ] {
                 let mut session = with_schema(format, schema, vec![step]);
@@ -105,18 +108,13 @@ fn an_unreadable_value_fails_and_passes_no_filter() {
     for (format, schema, indexes, payload) in ORDERS {
         let whole = format!("\0\0\0\0\x01{indexes}{payload}");
         // The cut is after the field that is tested.
-        for (value, refusals) in [
-            (&whole[..whole.len() - 1], 1),
-            ("\0\0\0\0\x09x", 1),
-            ("text", 0),
-            ("", 0),
-        ] {
+        for value in [&whole[..whole.len() - 1], "\0\0\0\0\x09x", "text", ""] {
             for not in ["false", "true"] {
                 let mut session = with_schema(format, schema, vec![filter("n", "7", not)]);
                 let output = session.run(items(&[value]), OnRefusal::Stop).unwrap();
                 assert_eq!(
                     (output.items.len(), output.refused.len()),
-                    (0, refusals),
+                    (0, 1),
                     "{value:?}"
                 );
                 assert_eq!(counts(&mut session), [1, 0, 0, 1], "{value:?}");
@@ -275,4 +273,215 @@ fn a_filter_reads_beside_an_any_of_an_unknown_type() {
         session.run(items(&[&value]), OnRefusal::Stop).unwrap();
         assert_eq!(counts(&mut session), expected, "{field}");
     }
+}
+
+/// Why a step cannot be set on a topic with this schema.
+fn objection(format: &str, schema: &str, name: &str, parameters: &[(&str, &str)]) -> String {
+    let Step::Native(step) = native(name, parameters) else {
+        unreachable!("it is built in");
+    };
+    let codec = Codec::compile(1, format, schema, &[]).unwrap();
+    step.check_schema(&codec).err().unwrap_or_default()
+}
+
+#[test]
+fn a_step_is_refused_unless_the_schema_has_its_field() {
+    let avro = r#"{"type": "record", "name": "Envelope", "fields": [{"name": "after", "type": ["null",
+        {"type": "record", "name": "Value", "fields": [{"name": "id", "type": "long"}, {"name": "email", "type": "string"},
+        {"name": "at", "type": {"type": "long", "logicalType": "timestamp-millis"}}]}]}]}"#;
+    let protobuf = r#"syntax = "proto3"; import "google/protobuf/timestamp.proto";
+        message Envelope { Value after = 1; message Value { int64 id = 1; string email = 2; google.protobuf.Timestamp at = 3; } }"#;
+    let json = r##"{"properties": {"after": {"oneOf": [{"type": "null"}, {"$ref": "#/definitions/value"}]}},
+        "definitions": {"value": {"type": "object", "properties": {"id": {"type": "integer"}, "email": {"type": "string"},
+        "at": {"type": "string", "format": "date-time"}}}}}"##;
+    for (format, schema) in [("AVRO", avro), ("PROTOBUF", protobuf), ("JSON", json)] {
+        for (name, parameters, expected) in [
+            ("mask-json", &[("field", "after.email")][..], ""),
+            ("mask-json", &[("field", "*.email")], ""),
+            ("mask-json", &[("field", "email"), ("optional", "true")], ""),
+            (
+                "mask-json",
+                &[("field", "after.emial")],
+                "the nearest is after.email",
+            ),
+            (
+                "mask-json",
+                &[("field", "email")],
+                "the nearest is after.email",
+            ),
+            (
+                "keep-json",
+                &[("fields", "after.id, after.mail")],
+                "the nearest is after.email",
+            ),
+            (
+                "jq",
+                &[("filter", "del(.email)")],
+                "the nearest is after.email",
+            ),
+            (
+                "jq",
+                &[("filter", ".after.emial = 0")],
+                "the nearest is after.email",
+            ),
+            (
+                "jq",
+                &[("filter", "select(.after.id > 0) | del(.email?)")],
+                "",
+            ),
+            (
+                "jolt",
+                &[(
+                    "spec",
+                    r#"[{"operation": "remove", "spec": {"email": ""}}]"#,
+                )],
+                "after.email",
+            ),
+            ("filter-json", &[("field", "after.id"), ("above", "0")], ""),
+            (
+                "filter-json",
+                &[("field", "id"), ("above", "0")],
+                "the nearest is after.id",
+            ),
+            (
+                "filter-json",
+                &[("field", "after.at"), ("above", "0")],
+                "ISO 8601",
+            ),
+            (
+                "filter-json",
+                &[("field", "after.at"), ("equals", "1700000000000")],
+                "ISO 8601",
+            ),
+            (
+                "filter-json",
+                &[("field", "after.at"), ("prefix", "2026")],
+                "",
+            ),
+            (
+                "filter-json",
+                &[("field", "after.id"), ("equals", "seven")],
+                "holds a number",
+            ),
+            (
+                "filter-json",
+                &[("field", "after"), ("above", "0")],
+                "holds other fields",
+            ),
+            ("filter-json", &[("field", "after"), ("equals", "null")], ""),
+        ] {
+            let found = objection(format, schema, name, parameters);
+            let is_expected = found.contains(expected) && found.is_empty() == expected.is_empty();
+            assert!(is_expected, "{format}, {name} {parameters:?}: {found}");
+        }
+    }
+    for open in [
+        "{}",
+        r#"{"type": "object"}"#,
+        r#"{"additionalProperties": {"type": "string"}}"#,
+    ] {
+        assert_eq!(
+            objection("JSON", open, "mask-json", &[("field", "email")]),
+            ""
+        );
+    }
+}
+
+/// Runs a step over a Protobuf record of the first of these messages, which are versions of one.
+fn on_protobuf(versions: &[&str], step: Step, body: &[u8]) -> Result<Vec<u8>, String> {
+    let compile = |fields: &&str| {
+        let text = format!(
+            r#"syntax = "proto3"; import "google/protobuf/timestamp.proto"; message M {{ {fields} }}"#
+        );
+        Codec::compile(1, "PROTOBUF", &text, &[]).unwrap()
+    };
+    let codec = compile(&versions[0]).with_relatives(Relatives {
+        earlier: versions[1..]
+            .iter()
+            .map(|it| Arc::clone(compile(it).outline()))
+            .collect(),
+        later: Vec::new(),
+    });
+    let mut session = session(vec![step]);
+    session.set_schemas(Some(Arc::new(Source(Arc::new(codec)))));
+    let item = Item {
+        value: Some([b"\0\0\0\0\x01\0", body].concat().into()),
+        ..items(&[""]).remove(0)
+    };
+    let mut output = session.run(vec![item], OnRefusal::Stop).unwrap();
+    match output.refused.pop() {
+        Some(refused) => Err(refused.text),
+        None => Ok(output.items[0].value.as_deref().unwrap()[6..].to_vec()),
+    }
+}
+
+#[test]
+fn a_mask_changes_no_other_byte_of_a_protobuf_record() {
+    let fields = "string card = 1; google.protobuf.Timestamp at = 2; repeated M all = 3; map<string, string> tags = 4;";
+    // An unknown field, a time beyond the year 9999, and the card.
+    let inner = b"\x48\x07\x12\x07\x08\xff\xff\xff\xff\xff\x7f\x0a\x044111";
+    let tag = b"\x22\x09\x0a\x01k\x12\x044111";
+    let body = [&inner[..], b"\x1a\x11", inner, b"\x1a\x11", inner, tag].concat();
+    for (field, masked) in [
+        ("card", &[0][..]),
+        ("all.card", &[1, 2]),
+        ("all[1].card", &[2]),
+        ("tags.k", &[3]),
+        ("tags.other", &[]),
+    ] {
+        let mut expected = body.clone();
+        let cards = Vec::from_iter((0..body.len()).filter(|at| body[*at..].starts_with(b"4111")));
+        for card in masked {
+            expected[cards[*card]..][..2].copy_from_slice(b"**");
+        }
+        assert_eq!(
+            on_protobuf(&[fields], mask(field), &body),
+            Ok(expected),
+            "{field}"
+        );
+    }
+    // The first value is overridden, but a reader of the bytes would see it.
+    let twice = on_protobuf(&[fields], mask("card"), b"\x0a\x045500\x0a\x044111");
+    assert_eq!(twice.unwrap(), b"\x0a\x04**11");
+}
+
+#[test]
+fn a_version_without_the_field_passes_unless_another_field_may_have_replaced_it() {
+    let (first, body) = ("int32 n = 1; string card = 2;", b"\x08\x07\x12\x044111");
+    let run = |fields| on_protobuf(&[fields, first], mask("card"), body);
+    assert_eq!(
+        run("int32 n = 1; string pan = 2;").unwrap(),
+        b"\x08\x07\x12\x04**11"
+    );
+    // Its producer may still send the removed field.
+    assert_eq!(run("int32 n = 1; reserved 2;").unwrap(), b"\x08\x07");
+    let error = run("int32 n = 1; reserved 2; string pan = 3;").unwrap_err();
+    assert!(error.contains("may have been renamed"), "{error}");
+}
+
+#[test]
+fn fields_that_are_not_listed_become_blank_where_the_schema_needs_them() {
+    let schema = r#"{"type": "record", "name": "All", "fields": [{"name": "id", "type": "long"},
+        {"name": "text", "type": "string"}, {"name": "optional", "type": ["null", "string"]},
+        {"name": "choice", "type": ["int", "string"]}, {"name": "preset", "type": "string", "default": "none"},
+        {"name": "day", "type": {"type": "int", "logicalType": "date"}},
+        {"name": "all", "type": {"type": "array", "items": {"type": "record", "name": "One", "fields": [
+            {"name": "sku", "type": "int"}, {"name": "note", "type": "string"}]}}}]}"#;
+    let codec = Codec::compile(1, "AVRO", schema, &[]).unwrap();
+    let encode = |json: &str| codec.encode(json.as_bytes()).unwrap();
+    let item = Item {
+        value: Some(encode(r#"{"id": 7, "text": "x", "optional": "x", "choice": "x", "preset": "x", "day": "2026-01-31", "all": [{"sku": 1, "note": "x"}]}"#).into()),
+        ..items(&[""]).remove(0)
+    };
+    let mut session = with_schema(
+        "AVRO",
+        schema,
+        vec![native("keep-json", &[("fields", "id, all.sku")])],
+    );
+    let output = session.run(vec![item], OnRefusal::Stop).unwrap();
+    assert_eq!(output.refused, []);
+    let expected = encode(
+        r#"{"id": 7, "text": "", "optional": null, "choice": 0, "preset": "none", "day": "1970-01-01", "all": [{"sku": 1, "note": ""}]}"#,
+    );
+    assert_eq!(output.items[0].value.as_deref(), Some(&expected[..]));
 }

@@ -30,29 +30,33 @@ fn a_corrected_record_is_no_duplicate_of_the_refused_one() {
             1
         );
         assert_eq!(
-            texts(&session.run(keyed(&["1", "2"]), policy).unwrap()),
-            ["1"]
+            texts(&session.run(keyed(&["[1]", "[2]"]), policy).unwrap()),
+            ["[1]"]
         );
     }
 
     let output = chain()
-        .run(keyed(&["bad", "worse", "1", "2"]), OnRefusal::LeaveOut)
+        .run(keyed(&["bad", "worse", "[1]", "[2]"]), OnRefusal::LeaveOut)
         .unwrap();
-    assert_eq!(texts(&output), ["1"]);
+    assert_eq!(texts(&output), ["[1]"]);
     assert_eq!(output.refused.len(), 2);
 }
 
 #[test]
-fn refused_record_is_masked_regardless_of_step_order() {
+fn refused_record_is_hidden_regardless_of_step_order() {
     let (mask, sum) = (
         native("mask-json", &[("field", "card")]),
         step("sum", module("aggregate"), &[]),
     );
-    for steps in [vec![mask.clone(), sum.clone()], vec![sum, mask]] {
+    // The mask's field is one of the module's result, so its name says nothing about the input.
+    for (steps, expected) in [
+        (vec![mask.clone(), sum.clone()], r#"{"card":"***"}"#),
+        (vec![sum, mask], ""),
+    ] {
         let (_, refused) = session(steps)
             .run_keeping_refused(items(&[r#"{"card":"4111"}"#]), OnRefusal::LeaveOut)
             .unwrap();
-        assert_eq!(refused[0].value.as_deref().unwrap(), br#"{"card":"***"}"#);
+        assert_eq!(refused[0].value.as_deref().unwrap(), expected.as_bytes());
     }
 }
 

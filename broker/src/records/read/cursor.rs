@@ -63,7 +63,12 @@ impl Cursor {
             let view = reader.open_view(&self.route, self.group, self.next, self.isolation);
             let mut view = view.ok_or(AccessError::UnknownPartition)?;
             let deadline = reader.clock.tick().after(FETCH_WAIT_MAX);
-            view.advance(reader, bytes_max, deadline).await?;
+            // The records before an error are served first.
+            if let Err(error) = view.advance(reader, bytes_max, deadline).await
+                && view.bytes() == 0
+            {
+                return Err(error);
+            }
             let aborted = match self.isolation {
                 Isolation::Committed => view.aborted(reader).await?,
                 Isolation::Uncommitted => Vec::new(),

@@ -22,16 +22,26 @@ pub(crate) enum ReadError {
     Fault(#[from] Fault),
     #[error(transparent)]
     Tier(#[from] TierError),
+    #[error(
+        "the view stops at offset {offset}: {reason}. Correct view.transforms, or set view.errors.tolerance=all to skip such records"
+    )]
+    Rejected { offset: i64, reason: String },
+    #[error(
+        "{owner} has set the view, and may not read its source '{topic}'. Allow that, or have a principal who may read it set view.transforms again"
+    )]
+    Revoked { owner: String, topic: String },
     #[error("the thread that reads the records failed")]
     Thread,
 }
 
 impl ReadError {
-    /// The error code for a consumer, which retries.
+    /// The error code for a consumer. It retries, unless only a person can help.
     pub(crate) fn code(&self) -> ErrorCode {
         match self {
             Self::Access(error) => errors::access(error),
             Self::Tier(error) => error.code(),
+            Self::Revoked { .. } => ErrorCode::TopicAuthorizationFailed,
+            Self::Rejected { .. } => ErrorCode::InvalidRecord,
             Self::Source(ScanError::Refused(error)) => *error,
             // Clients of both protocols retry this code.
             Self::Fault(fault) if fault.awaits_schema() => ErrorCode::NotLeaderOrFollower,

@@ -14,7 +14,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use thalweg_log::disk::RealDisk;
 use thalweg_log::{AbortedTxn, GroupId};
-use thalweg_model::{ErrorCode, LeaderEpoch, Offset};
+use thalweg_model::{ErrorCode, LeaderEpoch, Offset, TRANSFORM_STATE_TOPIC};
 use thalweg_replica::{
     AccessError, FoundOffset, Isolation, Marks, OffsetTarget, Piece, Read, ReadRequest, WatchId,
 };
@@ -137,6 +137,12 @@ impl Reader {
             read => Ok(read?),
         }
     }
+}
+
+/// Whether no client may read a topic, whatever its rights. The state of a transform comes from
+/// records that later steps have not masked yet.
+pub(crate) fn is_private(route: &TopicRoute) -> bool {
+    &*route.name == TRANSFORM_STATE_TOPIC
 }
 
 /// Batches from tiered storage in the form of a local read.

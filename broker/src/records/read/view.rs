@@ -4,20 +4,29 @@
 //! fail on an empty batch and others never get past it. The last batch covers all offsets that were
 //! scanned; if no record passed, a control record can represent them. Ranges without a match are
 //! cached, because one may take longer to scan than a fetch waits.
+//!
+//! A reader stops at a record that the chain rejects, unless the view tolerates errors. The output of
+//! such a batch is not cached, because what a reader gets of it depends on where it begins.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_log::disk::RealDisk;
 use thalweg_log::{AbortedTxn, GroupId};
-use thalweg_model::batch::{BatchBuilder, BatchOptions, DerivedRecord, NewRecord, StoredBatch};
+use thalweg_metadata::acl::Requester;
+use thalweg_model::acl::{Operation, ResourceType};
+use thalweg_model::batch::{
+    BatchBuilder, BatchOptions, DerivedRecord, NewRecord, StoredBatch, checksum,
+};
 use thalweg_model::{LeaderEpoch, Offset, Tick, Timestamp};
 use thalweg_replica::{Isolation, Piece, ReadRequest};
 use thalweg_smartmodule_host::schemas::SchemaSource;
 use thalweg_smartmodule_host::{Chain, Item, OnRefusal, Refused, Session, Tally};
 use tokio::task::spawn_blocking;
 
+use super::cursor::is_visible;
 use super::{ReadError, Reader};
 use crate::partition::scan::{ScanError, batches_of};
 use crate::task::spawn_local;
@@ -57,6 +66,25 @@ struct ScanResult {
     refused: Vec<Refused>,
     tally: Tally,
     error: Option<ReadError>,
+    /// The batch after `batches`, if the scan has ended at it.
+    obstacle: Option<Obstacle>,
+}
+
+/// A source batch with records at which readers stop.
+struct Obstacle {
+    source: StoredBatch,
+    /// The output for its other records.
+    output: Option<StoredBatch>,
+    refused: Vec<Refused>,
+}
+
+/// The result of one scan for its reader.
+enum Progress {
+    /// The source has nothing more.
+    AtEnd,
+    /// The cache has more.
+    Cached,
+    Obstacle(Box<Obstacle>),
 }
 
 impl ViewReader {
@@ -128,6 +156,8 @@ impl ViewReader {
         bytes_max: usize,
         deadline: Tick,
     ) -> Result<(), ReadError> {
+        let checked = check_owner(reader, &self.source.topic);
+        checked.inspect_err(|error| self.source.note_error(reader, error))?;
         let cache_key = self.source.cache_key();
         let version = reader.partitions.log_version(self.source.group);
         let cache = reader.transforms.view_cache();
@@ -172,11 +202,58 @@ impl ViewReader {
             // its retry.
             let guard = ScanGuard::begin(reader, (cache_key, self.next));
             let step = self.source.clone().step(guard);
-            let made_progress = spawn_local(step).await;
-            if !made_progress.map_err(|_panicked| ReadError::Thread)?? {
-                return Ok(());
+            match spawn_local(step)
+                .await
+                .map_err(|_panicked| ReadError::Thread)??
+            {
+                Progress::AtEnd => return Ok(()),
+                Progress::Cached => {}
+                Progress::Obstacle(obstacle) => {
+                    let bytes = obstacle.output.as_ref().map_or(0, |it| it.bytes().len());
+                    self.is_full = self.bytes > 0 && self.bytes + bytes > bytes_max;
+                    if self.is_full {
+                        return Ok(());
+                    }
+                    self.pass(reader, *obstacle).await?;
+                }
             }
         }
+    }
+
+    /// Takes the records of a batch up to the next rejected one, and fails if there is one.
+    async fn pass(&mut self, reader: &Rc<Reader>, obstacle: Obstacle) -> Result<(), ReadError> {
+        let header = *obstacle.source.header();
+        let from = self.next.max(header.first_offset());
+        let mut stop = obstacle.refused.iter().find(|it| it.offset >= from.value());
+        if stop.is_some() && self.source.isolation == Isolation::Committed {
+            // This reader would never see the record.
+            let (first, next) = (header.first_offset(), header.next_offset());
+            let aborted = reader
+                .tiered
+                .aborted_transactions(self.source.group, first, next)
+                .await?;
+            stop = stop.filter(|_| is_visible(&header, &aborted));
+        }
+
+        let to = stop.map_or_else(|| header.next_offset(), |it| Offset::new(it.offset));
+        if let Some(output) = obstacle.output.filter(|_| from < to) {
+            let part = spawn_blocking(move || ending_before(trimmed(&output, from..to)?, to)).await;
+            if let Some(part) = part.map_err(|_panicked| ReadError::Thread)?? {
+                self.bytes += part.bytes().len();
+                self.batches.push(part);
+            }
+        }
+        self.next = to;
+
+        let Some(refused) = stop else {
+            return Ok(());
+        };
+        let error = ReadError::Rejected {
+            offset: refused.offset,
+            reason: refused.discreetly(),
+        };
+        self.source.note_error(reader, &error);
+        Err(error)
     }
 
     async fn push(&mut self, batch: &StoredBatch) -> Result<(), ReadError> {
@@ -185,8 +262,9 @@ impl ViewReader {
         let batch = if begins_before {
             // The rest of the batch is compressed anew.
             let (batch, from) = (batch.clone(), self.from);
-            let trimmed = spawn_blocking(move || trim_before(&batch, from)).await;
-            trimmed.map_err(|_panicked| ReadError::Thread)??
+            let to = self.next;
+            let rest = spawn_blocking(move || trimmed(&batch, from..to)).await;
+            rest.map_err(|_panicked| ReadError::Thread)??
         } else {
             Some(batch.clone())
         };
@@ -212,7 +290,7 @@ impl ViewReader {
         /// Version 0, type COMMIT: unlike ABORT, it ends nothing in a consumer.
         const KEY: [u8; 4] = [0, 0, 0, 1];
         /// In a batch's header, outside of its checksum.
-        const LEADER_EPOCH: std::ops::Range<usize> = 12..16;
+        const LEADER_EPOCH: Range<usize> = 12..16;
         if !self.batches.is_empty() || self.next <= self.from {
             return None;
         }
@@ -250,9 +328,8 @@ impl Source {
         (self.transforms.share, self.group)
     }
 
-    /// Scans the next range of the source and caches the output. Returns whether there was anything
-    /// to scan.
-    async fn step(self, guard: ScanGuard) -> Result<bool, ReadError> {
+    /// Scans the next range of the source and caches the output.
+    async fn step(self, guard: ScanGuard) -> Result<Progress, ReadError> {
         let (reader, from) = (&guard.reader, guard.at.1);
         let chain = self.transforms.chain(&reader.transforms).await;
         let chain = chain.inspect_err(|error| self.note_error(reader, error))?;
@@ -268,24 +345,35 @@ impl Source {
         let version = reader.partitions.log_version(self.group);
         let read = reader.read_local_or_remote(&request).await?;
         if read.pieces.is_empty() {
-            return Ok(false);
+            return Ok(Progress::AtEnd);
         }
 
         let threads = reader.transforms.threads();
         let (pieces, schemas) = (read.pieces, reader.transforms.schemas(&self.topic));
         let (share, marks) = (self.transforms.share, chain.penalty_points());
+        let skips = self.transforms.skips_rejected;
         let scanned = threads
-            .run(share, marks, move || scan(&chain, schemas.as_ref(), pieces))
+            .run(share, marks, move || {
+                scan(&chain, schemas.as_ref(), pieces, skips)
+            })
             .await;
-        let scanned = scanned.ok_or(ReadError::Thread)?;
+        let mut scanned = scanned.ok_or(ReadError::Thread)?;
 
         // If the source was compacted meanwhile, the reader scans the range again.
         if version == reader.partitions.log_version(self.group) {
             let cache = reader.transforms.view_cache();
             cache.borrow_mut().set_version(self.cache_key(), version);
+            // The batches before an obstacle are served first.
+            let obstacle = scanned
+                .obstacle
+                .take()
+                .filter(|_| scanned.batches.is_empty());
             self.cache_results(reader, from, scanned)?;
+            if let Some(obstacle) = obstacle {
+                return Ok(Progress::Obstacle(Box::new(obstacle)));
+            }
         }
-        Ok(true)
+        Ok(Progress::Cached)
     }
 
     /// Caches the output of a scan for all readers.
@@ -318,9 +406,10 @@ impl Source {
             .counters
             .add(&scanned.tally, reader.clock.now().wall);
         for refused in &scanned.refused {
-            tracing::warn!(view = %self.topic, offset = refused.offset, "the view skipped a record: {refused}");
+            let reason = refused.discreetly();
+            tracing::warn!(view = %self.topic, offset = refused.offset, "the view skipped a record: {reason}");
             if refused.is_fault {
-                self.note_fault(reader, &refused.to_string());
+                self.note_fault(reader, &reason);
             }
         }
 
@@ -358,6 +447,37 @@ impl Source {
     }
 }
 
+/// Refuses to serve a view whose owner may not read its source.
+fn check_owner(reader: &Reader, view: &str) -> Result<(), ReadError> {
+    let Some(authorizer) = reader.config.authorizer() else {
+        return Ok(());
+    };
+    let image = reader.cluster.image();
+    let id = image.topic(view).map(|it| it.id);
+    let Some((owner, source)) = id.and_then(|id| image.view_owner(id).zip(image.source_of(id)))
+    else {
+        return Ok(());
+    };
+    let principal = &*owner.principal;
+    let may_read = |address| {
+        let (requester, resource) = (
+            Requester { principal, address },
+            (ResourceType::Topic, &*source.name),
+        );
+        authorizer.allows(image.acls(), &requester, Operation::Read, resource)
+    };
+    if principal.is_empty()
+        || authorizer.is_super_user(principal)
+        || owner.host.parse().is_ok_and(may_read)
+    {
+        return Ok(());
+    }
+    Err(ReadError::Revoked {
+        owner: principal.to_owned(),
+        topic: source.name.to_string(),
+    })
+}
+
 /// Marks a range of a source as being scanned, so that other readers wait for the result.
 struct ScanGuard {
     reader: Rc<Reader>,
@@ -384,8 +504,29 @@ impl Drop for ScanGuard {
     }
 }
 
-/// The batch without its records before an offset; none if nothing is left.
-fn trim_before(batch: &StoredBatch, from: Offset) -> Result<Option<StoredBatch>, ReadError> {
+/// The batch with an offset range that ends before `next`, where its consumer then continues.
+fn ending_before(
+    batch: Option<StoredBatch>,
+    next: Offset,
+) -> Result<Option<StoredBatch>, ReadError> {
+    /// In a batch's header.
+    const CHECKSUM: Range<usize> = 17..21;
+    const LAST_OFFSET_DELTA: Range<usize> = 23..27;
+    let Some(batch) = batch else {
+        return Ok(None);
+    };
+    let delta = i32::try_from(next.value() - 1 - batch.header().base_offset);
+    let delta = delta.map_err(|_outside| ScanError::Unreadable)?;
+    let mut bytes = BytesMut::from(&batch.bytes()[..]);
+    bytes[LAST_OFFSET_DELTA].copy_from_slice(&delta.to_be_bytes());
+    let sum = checksum(&bytes);
+    bytes[CHECKSUM].copy_from_slice(&sum.to_be_bytes());
+    let shortened = StoredBatch::split_first(&mut bytes.freeze());
+    Ok(Some(shortened.map_err(|_invalid| ScanError::Unreadable)?))
+}
+
+/// The batch with only the records at these offsets; none if nothing is left.
+fn trimmed(batch: &StoredBatch, offsets: Range<Offset>) -> Result<Option<StoredBatch>, ReadError> {
     if batch.header().attributes.is_control() {
         return Ok(Some(batch.clone()));
     }
@@ -395,7 +536,7 @@ fn trim_before(batch: &StoredBatch, from: Offset) -> Result<Option<StoredBatch>,
     let records: Result<Vec<_>, _> = unpacked.records().collect();
     let mut records = records.map_err(damaged)?;
     let input_count = records.len();
-    records.retain(|record| record.offset >= from);
+    records.retain(|record| offsets.contains(&record.offset));
     if records.len() == input_count {
         return Ok(Some(batch.clone()));
     }
@@ -422,12 +563,14 @@ fn scan(
     chain: &Arc<Chain>,
     schemas: Option<&Arc<dyn SchemaSource>>,
     pieces: Vec<Piece<RealDisk>>,
+    skips_rejected: bool,
 ) -> ScanResult {
     let mut scanned = ScanResult {
         batches: Vec::new(),
         refused: Vec::new(),
         tally: Tally::default(),
         error: None,
+        obstacle: None,
     };
     let sources = match batches_of(pieces) {
         Ok(sources) => sources,
@@ -440,8 +583,21 @@ fn scan(
     for source in sources {
         let mut session = Session::repeatable(chain);
         session.set_schemas(schemas.cloned());
-        match transform(&mut session, &source, &mut scanned.refused) {
+        let mut refused = Vec::new();
+        match transform(&mut session, &source, &mut refused) {
+            Ok(output) if !skips_rejected && !refused.is_empty() => {
+                if scanned.batches.is_empty() {
+                    scanned.tally.add(session.take_tally());
+                }
+                scanned.obstacle = Some(Obstacle {
+                    source,
+                    output,
+                    refused,
+                });
+                return scanned;
+            }
             Ok(output) => {
+                scanned.refused.append(&mut refused);
                 scanned.tally.add(session.take_tally());
                 scanned.batches.push((source, output));
             }

@@ -111,9 +111,14 @@ pub(super) fn run(
         && let Some(first) = result.refused.first()
     {
         session.undo();
+        // The text is also logged and kept, while the record's own error only goes to its producer.
+        let rejection = Rejection {
+            text: reject_record(first.index, first.discreetly()).text,
+            ..reject_record(first.index, first.to_string())
+        };
         return Transformed {
             faults,
-            ..refuse(reject_record(first.index, first.to_string()))
+            ..refuse(rejection)
         };
     }
 
@@ -189,11 +194,20 @@ fn dead_letter(record: &Item<'_>, refused: &Refused) -> DeadLetter {
             .headers
             .into_iter()
             .flatten()
-            .filter(|header| !became_json || header.key != b"__value_schema_id")
+            .filter(|header| {
+                !(became_json || refused.is_withheld) || header.key != b"__value_schema_id"
+            })
             .map(|header| (header.key.to_vec(), owned(header.value)))
             .collect(),
         step: refused.step.clone(),
-        reason: refused.text.clone(),
+        reason: if refused.is_withheld {
+            format!(
+                "{}; the value is left out, because it may hold what the transforms hide",
+                refused.discreet_text
+            )
+        } else {
+            refused.discreet_text.clone()
+        },
     }
 }
 
@@ -283,6 +297,9 @@ mod tests {
             offset: 0,
             step: "mask-json".to_owned(),
             text: String::new(),
+            discreet_text: String::new(),
+            is_unbound: false,
+            is_withheld: false,
             is_fault: false,
             is_misfit: false,
         };

@@ -40,7 +40,7 @@ const NAMING_NOTHING: &str = "
     retention.ms segment.bytes segment.index.bytes segment.jitter.ms segment.ms
     unclean.leader.election.enable confluent.key.schema.validation
     confluent.key.subject.name.strategy confluent.value.schema.validation
-    confluent.value.subject.name.strategy write.caching";
+    confluent.value.subject.name.strategy view.errors.tolerance write.caching";
 
 #[test]
 fn every_topic_config_is_classified() {
@@ -375,4 +375,64 @@ fn no_config_gives_access_to_an_internal_topic() {
         let (code, _) = node.connect("alice").produce(name, 0, records).unwrap();
         assert_eq!(code, ErrorCode::InvalidTopicException.code());
     }
+}
+
+#[test]
+fn a_view_serves_while_the_principal_who_set_it_may_read_its_source() {
+    let node = SecuredBroker::start(&[]);
+    node.create("secret", &[]);
+    let record = batch(&[br#"{"card":"4111"}"#.to_vec()], None);
+    assert_eq!(
+        node.connect("admin")
+            .produce("secret", 0, record)
+            .unwrap()
+            .0,
+        0
+    );
+    node.grant("alice", &[topic(All, "view"), topic(Read, "secret")]);
+    let created = node.call(
+        "alice",
+        &create_request("view", &[(SOURCE, "secret"), MASK]),
+        7,
+    );
+    assert_eq!(created.topics[0].error_code, 0);
+    let code = |user| {
+        node.connect(user).fetch("view", 0, 0).unwrap().responses[0].partitions[0].error_code
+    };
+    assert_eq!(code("alice"), 0);
+
+    node.grant("alice", &[topic(All, "view")]);
+    assert_eq!([code("alice"), code("admin")], [DENIED; 2]);
+    let remedy = "have a principal who may read it set view.transforms again";
+    assert!(eventually(|| node.broker.log().contains(remedy)));
+    assert_eq!(node.update("view", MASK.0, Some(MASK.1)), DENIED);
+    assert_eq!(code("alice"), DENIED);
+
+    // Its readers need READ on the view alone.
+    assert_eq!(
+        node.connect("admin").set_config(2, "view", MASK.0, MASK.1),
+        0
+    );
+    assert_eq!(node.connect("alice").read_all("view", 0).unwrap().len(), 1);
+}
+
+#[test]
+fn not_even_a_super_user_reads_the_state_of_transforms() {
+    let node = SecuredBroker::start(&[]);
+    node.create(
+        "cards",
+        &[(
+            "produce.transforms",
+            "dedup(count: 9) | mask-json(field: card)",
+        )],
+    );
+    let record = || batch(&[br#"{"card":"4111"}"#.to_vec()], None);
+    let mut admin = node.connect("admin");
+    assert!(eventually(|| admin
+        .produce("cards", 0, record())
+        .unwrap()
+        .0
+        == 0));
+    let fetched = admin.fetch("__transform_state", 0, 0).unwrap();
+    assert_eq!(fetched.responses[0].partitions[0].error_code, DENIED);
 }

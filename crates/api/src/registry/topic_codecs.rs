@@ -7,7 +7,7 @@
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use thalweg_registry::{Codec, Part, Registry, SchemaId, Selector, Version};
+use thalweg_registry::{Codec, Outline, Part, Registry, Relatives, SchemaId, Selector, Version};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
@@ -23,9 +23,16 @@ const CODEC_TTL: Duration = Duration::from_secs(60);
 /// topics too.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
+/// The versions of a subject through which a field is followed: those nearest to a record's own.
+const RELATIVES_MAX: usize = 100;
+
+/// Made-up values of a schema.
+type Samples = Vec<Vec<u8>>;
+
 /// What all transforms of a node share.
 pub(super) struct CodecCache {
     codecs: Expiring<Arc<Codec>>,
+    outlines: Expiring<Arc<Outline>>,
     /// A read of the registry that took too long. It is retried until it succeeds.
     overdue: Mutex<Option<JoinHandle<()>>>,
 }
@@ -34,6 +41,7 @@ impl Default for CodecCache {
     fn default() -> Self {
         Self {
             codecs: Expiring::new(CODEC_TTL),
+            outlines: Expiring::new(CODEC_TTL),
             overdue: Mutex::default(),
         }
     }
@@ -138,20 +146,59 @@ impl TopicCodecs {
         Ok(codec)
     }
 
-    /// Returns made-up values of the topic's latest schema, if it has one.
+    /// As [`Self::find`], with the versions that the subject has now.
+    ///
+    /// # Errors
+    /// The variants of [`NoCodec`] name the causes.
+    pub fn find_again(&self, part: Part, id: SchemaId) -> Result<Arc<Codec>, NoCodec> {
+        let (subject, registry) = (part.subject(&self.topic), self.current()?);
+        let codec = self.compile(&registry, &subject, id)?;
+        let cache = &self.schemas.codecs.codecs;
+        cache.insert(format!("{subject} {id}"), Arc::clone(&codec));
+        Ok(codec)
+    }
+
+    /// Returns the topic's latest schema, if it has one, and made-up values of it.
     ///
     /// # Errors
     /// The registry is unavailable.
-    pub fn samples(&self) -> Result<Vec<Vec<u8>>, NoCodec> {
+    pub fn latest(&self, part: Part) -> Result<Option<(Codec, Samples)>, NoCodec> {
         if self.schemas.store.topic_id().is_none() {
-            return Ok(Vec::new());
+            return Ok(None);
         }
         let registry = self.current()?;
-        let subject = registry.unaliased(&Part::Value.subject(&self.topic));
-        let latest = registry.version(&subject, Selector::Latest, false);
-        Ok(latest
-            .map(|version| registry.samples(version))
-            .unwrap_or_default())
+        let subject = registry.unaliased(&part.subject(&self.topic));
+        let latest = registry.version(&subject, Selector::Latest, false).ok();
+        Ok(latest.and_then(|it| Some((self.codec(&registry, it).ok()?, registry.samples(it)))))
+    }
+
+    /// The codec of a version, which knows the others of its subject. Records may still carry a
+    /// deleted one.
+    fn codec(&self, registry: &Registry, version: &Version) -> Result<Codec, NoCodec> {
+        let codec = registry
+            .codec(version)
+            .map_err(|error| NoCodec::Unusable(error.message))?;
+        let mut others = registry
+            .versions(&version.subject, true)
+            .unwrap_or_default();
+        others.retain(|it| it.id != version.id);
+        others.sort_by_key(|it| it.version.abs_diff(version.version));
+        let cache = &self.schemas.codecs.outlines;
+        let mut relatives = Relatives::default();
+        for other in others.into_iter().take(RELATIVES_MAX) {
+            let key = format!("{} {}", other.subject, other.id);
+            let outline = cache.get(&key).or_else(|| {
+                let outline = Arc::clone(registry.codec(other).ok()?.outline());
+                cache.insert(key, Arc::clone(&outline));
+                Some(outline)
+            });
+            if other.version < version.version {
+                relatives.earlier.extend(outline);
+            } else {
+                relatives.later.extend(outline);
+            }
+        }
+        Ok(codec.with_relatives(relatives))
     }
 
     fn current(&self) -> Result<Arc<Registry>, NoCodec> {
@@ -167,10 +214,11 @@ impl TopicCodecs {
         id: SchemaId,
     ) -> Result<Arc<Codec>, NoCodec> {
         let target = registry.unaliased(subject);
-        let versions = registry.with_schema_id(id, &target);
+        let mut versions = registry.with_schema_id(id, &target);
+        // Several subjects can share a schema, and only the topic's own has its history.
+        versions.sort_by_key(|it| it.subject != target);
         if let Some(version) = versions.iter().find(|it| self.may_use(it)) {
-            let codec = registry.codec(version).map(Arc::new);
-            return codec.map_err(|error| NoCodec::Unusable(error.message));
+            return self.codec(registry, version).map(Arc::new);
         }
         let missing = "it is not in the cluster's schema registry".to_owned();
         Err(if !versions.is_empty() {

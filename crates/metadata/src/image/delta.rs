@@ -284,6 +284,11 @@ impl MetadataDelta {
                 self.topic_mut(record.topic)?.view_of = Some(record.source);
                 Ok(())
             }
+            MetadataRecord::ViewOwnerSet(record) => {
+                Arc::make_mut(&mut self.base.view_owners).insert(record.topic, record.clone());
+                self.may_have_orphans = true;
+                Ok(())
+            }
             MetadataRecord::TopicModulesSet(record) => {
                 self.topic_mut(record.topic)?.modules = record.modules.as_slice().into();
                 Ok(())
@@ -376,6 +381,9 @@ impl MetadataDelta {
             let exists = |topic: &Uuid| image.topics_by_id.contains_key(topic);
             if !image.pinned.iter().all(|id| exists(&id.topic)) {
                 Arc::make_mut(&mut image.pinned).retain(|id| exists(&id.topic));
+            }
+            if !image.view_owners.keys().all(exists) {
+                Arc::make_mut(&mut image.view_owners).retain(|topic, _| exists(topic));
             }
             if !image.tables.keys().all(|(topic, _)| exists(topic)) {
                 Arc::make_mut(&mut image.tables).retain(|(topic, _), _| exists(topic));

@@ -30,7 +30,7 @@ use crate::acl::Acls;
 use crate::config::ConfigResource;
 use crate::quota::{QuotaEntity, Rate};
 use crate::record::{
-    DelegationTokenSet, MetadataRecord, ScramSet, SmartModuleStored, TableEntry, Text,
+    DelegationTokenSet, MetadataRecord, ScramSet, SmartModuleStored, TableEntry, Text, ViewOwnerSet,
 };
 
 /// The cluster at one moment. A clone copies a few reference counts.
@@ -51,6 +51,7 @@ pub struct MetadataImage {
     smart_modules: Arc<BTreeMap<Text, Arc<SmartModuleStored>>>,
     /// Views, each with the topic whose records it shows.
     views: Arc<BTreeMap<Uuid, Uuid>>,
+    view_owners: Arc<BTreeMap<Uuid, ViewOwnerSet>>,
     /// Partitions with a reassignment in progress.
     reassigning: Arc<BTreeSet<TopicPartition>>,
     /// SCRAM credentials by user and mechanism.

@@ -5,6 +5,7 @@
 //! | [`PinsSet`] | the feature level `thalweg.pinned.TOPIC_ID.N`, whose bits are the 15 partitions from 15 N on |
 //! | [`IntentSet`] | a feature level such as `thalweg.balancer.drain.NODE`, which is 0 once the intent is removed |
 //! | [`NodeGivenUp`] | the feature level `thalweg.given.up.NODE` |
+//! | [`ViewOwnerSet`] | the config `view.owner` of the topic `/TOPIC_ID`, with the host and the principal |
 //! | [`FactorWanted`] | the feature level `thalweg.factor.TOPIC_ID` |
 //! | [`TableEntrySet`] | a config of the topic `NAME/TOPIC_ID`, which is no legal name |
 //!
@@ -19,8 +20,10 @@ use super::{Intent, MetadataImage};
 use crate::config::ConfigResource;
 use crate::record::{
     ConfigRemoved, ConfigSet, FactorWanted, FeatureLevelSet, IntentSet, MetadataRecord as R,
-    NodeGivenUp, PinsSet, TableEntry, TableEntrySet, Text,
+    NodeGivenUp, PinsSet, TableEntry, TableEntrySet, Text, ViewOwnerSet,
 };
+
+const VIEW_OWNER: &str = "view.owner";
 
 /// The bits of a positive level.
 const PINS_PER_LEVEL: i32 = 15;
@@ -42,8 +45,18 @@ fn read_config(resource: &ConfigResource, key: &str, value: &str) -> Option<Vec<
     let ConfigResource::Topic(name) = resource else {
         return None;
     };
+    let topic = name.split_once('/')?.1.parse().ok()?;
+    if key == VIEW_OWNER {
+        let (host, principal) = value.split_once(' ')?;
+        let (host, principal) = (host.into(), principal.into());
+        return Some(vec![R::ViewOwnerSet(ViewOwnerSet {
+            topic,
+            principal,
+            host,
+        })]);
+    }
     Some(vec![R::TableEntrySet(TableEntrySet {
-        topic: name.split_once('/')?.1.parse().ok()?,
+        topic,
         entry: TableEntry::named(key)?,
         value: value.into(),
     })])
@@ -153,6 +166,7 @@ impl R {
                 | R::NodeGivenUp(_)
                 | R::TableEntrySet(_)
                 | R::FactorWanted(_)
+                | R::ViewOwnerSet(_)
         )
     }
 }
@@ -176,6 +190,12 @@ impl MetadataImage {
                 written.push(feature(&format!("given.up.{node}"), is_given_up.into()));
             } else if let R::FactorWanted(FactorWanted { topic, factor }) = record {
                 written.push(feature(&format!("factor.{topic}"), factor));
+            } else if let R::ViewOwnerSet(set) = &record {
+                written.push(R::ConfigSet(ConfigSet {
+                    resource: ConfigResource::Topic(format!("/{}", set.topic).into()),
+                    key: VIEW_OWNER.into(),
+                    value: format!("{} {}", set.host, set.principal).into(),
+                }));
             } else if let R::TableEntrySet(set) = &record {
                 let topic = self.topic_by_id(set.topic);
                 written.extend(topic.map(|it| write_table_entry(set, &it.name)));

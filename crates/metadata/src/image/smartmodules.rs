@@ -6,7 +6,9 @@ use std::sync::Arc;
 use thalweg_model::Uuid;
 
 use super::{MetadataImage, TopicImage};
-use crate::record::{MetadataRecord, SmartModuleStored, Text, TopicModulesSet, TopicViews};
+use crate::record::{
+    MetadataRecord, SmartModuleStored, Text, TopicModulesSet, TopicViews, ViewOwnerSet,
+};
 
 impl MetadataImage {
     /// A stored SmartModule.
@@ -35,10 +37,22 @@ impl MetadataImage {
         self.topic_by_id(*self.views.get(&view)?)
     }
 
+    /// Who has set a view, unless it is from 0.6.0 or earlier.
+    #[must_use]
+    pub fn view_owner(&self, view: Uuid) -> Option<&ViewOwnerSet> {
+        self.view_owners.get(&view)
+    }
+
     /// Appends the snapshot records for modules and views. They must follow the topic records.
     pub(super) fn push_smart_modules(&self, records: &mut Vec<MetadataRecord>) {
         let stored = self.smart_modules().map(|module| (**module).clone());
         records.extend(stored.map(MetadataRecord::SmartModuleStored));
+        records.extend(
+            self.view_owners
+                .values()
+                .cloned()
+                .map(MetadataRecord::ViewOwnerSet),
+        );
         for topic in self.topics() {
             if let Some(source) = topic.view_of {
                 let topic = topic.id;

@@ -18,7 +18,9 @@ use super::factors::FactorWanted;
 use super::links::{LinkRemoved, LinkSet, MirrorSet};
 use super::quotas::QuotaSet;
 use super::roles::RoleSet;
-use super::smartmodules::{SmartModuleRemoved, SmartModuleStored, TopicModulesSet, TopicViews};
+use super::smartmodules::{
+    SmartModuleRemoved, SmartModuleStored, TopicModulesSet, TopicViews, ViewOwnerSet,
+};
 use super::tables::TableEntrySet;
 use super::tiered::{BucketChosen, TieredTopicAdded, TieredTopicRemoved};
 use super::tokens::{DelegationTokenRemoved, DelegationTokenSet};
@@ -170,6 +172,7 @@ kinds! {
     63 NodeGivenUp,
     64 TableEntrySet,
     65 FactorWanted,
+    66 ViewOwnerSet,
 }
 
 fn check_version(kind: u32, version: u32) -> Result<(), RecordError> {

@@ -41,6 +41,7 @@ pub use quotas::QuotaSet;
 pub use roles::{Role, RoleSet};
 pub use smartmodules::{
     ModuleHash, ModuleUse, SmartModuleRemoved, SmartModuleStored, TopicModulesSet, TopicViews,
+    ViewOwnerSet,
 };
 pub use tables::{TableEntry, TableEntrySet};
 pub use tiered::{BucketChosen, TieredTopicAdded, TieredTopicRemoved};
@@ -117,6 +118,8 @@ pub enum MetadataRecord {
     SmartModuleRemoved(SmartModuleRemoved),
     /// A topic is a view that shares another topic's partitions.
     TopicViews(TopicViews),
+    /// A view serves while this principal may read its source. Views of 0.6.0 and earlier have no owner.
+    ViewOwnerSet(ViewOwnerSet),
     /// The transforms of a topic use these modules.
     TopicModulesSet(TopicModulesSet),
     /// A link to another cluster exists, with these settings.

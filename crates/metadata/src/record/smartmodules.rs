@@ -45,6 +45,17 @@ pub struct TopicViews {
     pub source: Uuid,
 }
 
+/// See [`super::MetadataRecord::ViewOwnerSet`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ViewOwnerSet {
+    /// The view.
+    pub topic: Uuid,
+    /// The principal that has set it. It is empty if the cluster had no authorizer.
+    pub principal: Text,
+    /// The address from which that principal did so, for ACLs that name hosts.
+    pub host: Text,
+}
+
 /// The module version that a name resolved to when a topic was configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ModuleUse {
@@ -115,6 +126,22 @@ impl Body for TopicViews {
     fn write(&self, e: &mut Encoder) {
         e.uuid(self.topic);
         e.uuid(self.source);
+    }
+}
+
+impl Body for ViewOwnerSet {
+    fn read(d: &mut Decoder<'_>) -> Read<Self> {
+        Ok(Self {
+            topic: d.uuid()?,
+            principal: text(d)?,
+            host: text(d)?,
+        })
+    }
+
+    fn write(&self, e: &mut Encoder) {
+        e.uuid(self.topic);
+        put_text(e, &self.principal);
+        put_text(e, &self.host);
     }
 }
 

@@ -6,6 +6,7 @@ mod decode;
 mod definitions;
 mod encode;
 mod logical;
+mod outline;
 mod parse;
 mod resolution;
 mod sample;

@@ -3,6 +3,7 @@
 
 mod inclusion;
 mod keywords;
+mod outline;
 mod patterns;
 mod structure;
 mod validation;

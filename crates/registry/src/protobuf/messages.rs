@@ -6,7 +6,7 @@ use std::io;
 
 use protox::prost::Message;
 use protox::prost_reflect::{
-    DynamicMessage, Kind, MessageDescriptor, ReflectMessage, SerializeOptions,
+    DynamicMessage, Kind, MessageDescriptor, ReflectMessage, SerializeOptions, Value,
 };
 use serde_json::ser::Formatter;
 
@@ -40,13 +40,17 @@ pub(super) fn write_indexes(indexes: &[usize], out: &mut Vec<u8>) {
     }
 }
 
-fn encode_message(descriptor: MessageDescriptor, json: &str) -> Checked<Vec<u8>> {
+pub(super) fn parse_message(descriptor: MessageDescriptor, json: &str) -> Checked<DynamicMessage> {
     let mut value = Json::parse(&with_plain_integers(json))?;
     exact::prepare(&mut value, &Kind::Message(descriptor.clone()))?;
     let json = value.to_string();
     let mut reader = serde_json::Deserializer::from_str(&json);
     let message = DynamicMessage::deserialize(descriptor, &mut reader);
-    let message = message.map_err(|error| error.to_string())?;
+    message.map_err(|error| error.to_string())
+}
+
+fn encode_message(descriptor: MessageDescriptor, json: &str) -> Checked<Vec<u8>> {
+    let message = parse_message(descriptor, json)?;
     check_required(&message)?;
     Ok(message.encode_to_vec())
 }
@@ -65,10 +69,16 @@ fn keep_path(message: &mut DynamicMessage, path: &[String]) {
     for field in descriptor.fields() {
         if marks::written(field.name()) != name.as_str() {
             message.clear_field(&field);
-        } else if message.has_field(&field)
-            && let Some(inner) = message.get_field_mut(&field).as_message_mut()
-        {
-            keep_path(inner, rest);
+        } else if message.has_field(&field) {
+            let value = message.get_field_mut(&field);
+            let values = if let Value::List(all) = value {
+                &mut all[..]
+            } else {
+                std::slice::from_mut(value)
+            };
+            for inner in values.iter_mut().filter_map(Value::as_message_mut) {
+                keep_path(inner, rest);
+            }
         }
     }
 }
@@ -184,7 +194,7 @@ impl Protobuf {
     }
 
     /// Splits the indexes off a payload, and returns the message that they mean.
-    fn message_of(&self, input: &mut &[u8]) -> Checked<MessageDescriptor> {
+    pub(crate) fn message_of(&self, input: &mut &[u8]) -> Checked<MessageDescriptor> {
         let path = read_indexes(input)?;
         match &self.indexes.candidates(&self.file, &path, input)[..] {
             [only] => Ok(only.clone()),
@@ -212,6 +222,10 @@ impl Protobuf {
         let mut message =
             DynamicMessage::decode(descriptor, input).map_err(|error| error.to_string())?;
         keep_path(&mut message, path);
+        self.to_json(&message)
+    }
+
+    pub(super) fn to_json(&self, message: &DynamicMessage) -> Checked<Vec<u8>> {
         let options = SerializeOptions::new()
             .stringify_64_bit_integers(false)
             .use_proto_field_name(true)

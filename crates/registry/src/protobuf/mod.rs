@@ -1,6 +1,7 @@
 //! Protobuf schemas, as text or as a `FileDescriptorProto` in base64. Imports come from memory,
 //! never from files.
 
+mod edit;
 mod evolution;
 mod exact;
 mod indexes;
@@ -11,6 +12,7 @@ mod marks;
 mod messages;
 mod old_data;
 mod options;
+mod outline;
 mod print;
 mod sample;
 mod serialized;

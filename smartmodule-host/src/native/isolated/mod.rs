@@ -18,6 +18,7 @@ pub use child::serve;
 
 use self::frames::{Answer, Limit};
 use self::process::Process;
+use super::program::Program;
 use crate::fault::{Cause, Fault};
 use crate::inspect::Kind;
 use crate::item::Item;
@@ -25,6 +26,7 @@ use crate::limits::{output_bytes_max, run_output_bytes_max};
 use crate::module::Parameters;
 use crate::pass::Pass;
 use crate::penalty::Penalty;
+use crate::reason::Reason;
 
 const STEPS: [(&str, Kind); 9] = [
     ("jq", Kind::FilterMap),
@@ -44,6 +46,7 @@ pub(super) struct Isolated {
     pub(super) name: &'static str,
     pub(super) kind: Kind,
     pub(super) parameters: Parameters,
+    pub(super) program: Program,
     pub(super) penalty: Penalty,
 }
 
@@ -58,9 +61,15 @@ impl Isolated {
     pub(super) fn new(uses: &str, parameters: &Parameters) -> Option<Self> {
         let name = flow_transforms::hub_name(uses)?;
         let &(name, kind) = STEPS.iter().find(|(known, _)| *known == name)?;
+        let program = match (name, parameters.get("filter"), parameters.get("spec")) {
+            ("jq" | "jaq", Some(filter), _) => Program::of_jq(filter),
+            ("jolt", _, Some(spec)) => Program::of_jolt(spec),
+            _ => Program::default(),
+        };
         Some(Self {
             name,
             kind,
+            program,
             parameters: parameters.clone(),
             penalty: Penalty::default(),
         })
@@ -129,7 +138,7 @@ impl Isolated {
                 }
                 Some(Answer::Values(values)) => run.emit(item, values, pass)?,
                 Some(Answer::Refused(text)) => {
-                    if !pass.refuse(item, text) {
+                    if !pass.refuse(item, Reason::of_program(text)) {
                         run.rest = &[];
                         if (position + 1..sent.len()).all(|_| process.skip()) {
                             process.release();

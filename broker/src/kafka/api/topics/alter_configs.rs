@@ -17,7 +17,7 @@ use thalweg_wire::messages::alter_configs_response::AlterConfigsResourceResponse
 use thalweg_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use thalweg_wire::{ApiKey, Str};
 
-use super::other_brokers;
+use super::{other_brokers, view_owners};
 use crate::errors;
 use crate::kafka::api::Api;
 use crate::kafka::api::permission::Rights;
@@ -101,7 +101,17 @@ async fn alter_at_once(command: AlterConfigs, caller: &Caller) -> Vec<AlteredRes
     let altered = caller
         .kafka
         .cluster
-        .command(|controller| alter_checked(controller, &command, &others, rights.as_ref(), steps))
+        .command(|controller| {
+            let mut outcome = alter_checked(controller, &command, &others, rights.as_ref(), steps);
+            let updates = command.resources.iter().zip(&outcome.reply);
+            let applied =
+                updates.filter(|(_, reply)| reply.result.is_ok() && !command.validate_only);
+            let image = controller.image();
+            (outcome.records).extend(
+                applied.filter_map(|(update, _)| view_owners::after_update(caller, image, update)),
+            );
+            outcome
+        })
         .await;
     altered.unwrap_or_else(|error| {
         let refusal = error.refusal();

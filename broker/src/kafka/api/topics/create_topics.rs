@@ -24,6 +24,7 @@ use thalweg_wire::messages::create_topics_response::{CreatableTopicConfigs, Crea
 use thalweg_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use thalweg_wire::{ApiKey, Str};
 
+use super::view_owners;
 use crate::errors;
 use crate::kafka::api::Api;
 use crate::kafka::call::{Call, Caller, Reply};
@@ -101,8 +102,11 @@ async fn create(
     command: CreateTopics,
     quota: &RefCell<MutationQuota<'_>>,
 ) -> Vec<CreatableTopicResult> {
-    let decide =
-        |controller: &Controller<'_>| within_quota(controller, &command, &mut quota.borrow_mut());
+    let decide = |controller: &Controller<'_>| {
+        let mut outcome = within_quota(controller, &command, &mut quota.borrow_mut());
+        view_owners::add_to_new_views(caller, &mut outcome.records);
+        outcome
+    };
     let replies = caller.kafka.cluster.command(decide).await;
     pause().await;
     match replies.map_err(|error| error.refusal()) {

@@ -13,3 +13,4 @@ mod loggers;
 pub(super) mod metadata;
 mod other_brokers;
 mod tables;
+mod view_owners;

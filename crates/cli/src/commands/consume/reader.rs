@@ -7,6 +7,8 @@ use thalweg_model::batch::StoredBatch;
 
 use super::positions::Positions;
 use super::printer::Printer;
+use thalweg_model::ErrorCode;
+
 use crate::client::{Client, FetchError, Fetched, Fetcher, FetcherConfig, TopicPartition};
 use crate::failure::Failure;
 use crate::output::Output;
@@ -71,6 +73,11 @@ impl Reader {
             }
             Err(FetchError::Corrupt(partition, offset, reason)) => {
                 return Err(self.corrupt(&partition, offset + 1, &reason));
+            }
+            Err(FetchError::Client(error)) if error.code() == Some(ErrorCode::InvalidRecord) => {
+                return Err(Failure::new(error.to_string())
+                    .why("a step of the view cannot handle the next record")
+                    .fix("`thalweg topic describe VIEW` shows the error; correct view.transforms, or set view.errors.tolerance=all"));
             }
             Err(FetchError::Client(error)) => return Err(error.into()),
         }

@@ -23,6 +23,7 @@ use crate::metrics::Traffic;
 use crate::net::piece::{FileExtent, from_read, memory};
 use crate::partition::lookups::load;
 use crate::records::read::fetch::{FetchOutcome, PartitionFetch};
+use crate::records::read::is_private;
 use crate::scheduler::turns::is_turn_over;
 use crate::task::pause;
 use crate::tiered::TierReadRequest;
@@ -338,6 +339,9 @@ fn read_partition(
             ErrorCode::UnknownTopicOrPartition
         });
     };
+    if is_private(route) {
+        return Ok(denied(requested));
+    }
     let group = match route.local_group(request.partition) {
         Ok(group) => group,
         Err(ErrorCode::UnknownTopicOrPartition) => {
