@@ -75,7 +75,7 @@ there group reset-offsets idle --topic intact --to-latest --execute
 mkdir backup
 cp -r kafka/{compacted,regrown,truncated}-0 backup
 for topic in compacted regrown truncated; do produce "$topic" 'b=1 c=2'; done
-here link create link --source-on-nodes
+here link create link --source-on-nodes --copy-acls false
 for topic in compacted forbidden intact recreated regrown truncated; do await status_has "\t$topic\tmirroring\t0\t"; done
 has_offset() { here group describe idle | grep -P '^intact\t0\t1\t'; }
 await has_offset

@@ -111,7 +111,7 @@ await_load
 await has_lines streams.log 1
 there topic delete-records ledger --partition 0 --before-offset 3 --yes
 here link plan --source-config link.properties
-here link create kafka --source-config link.properties
+here link create kafka --source-config link.properties --store-credentials
 for node in 0 1 2; do
     for side in kafka thalweg; do
         kill -9 "${pids[$side-$node]}"

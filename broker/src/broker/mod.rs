@@ -28,6 +28,7 @@ use crate::config::BrokerConfig;
 use crate::environment::Environment;
 use crate::fluvio;
 use crate::http;
+use crate::import::protections;
 use crate::lifecycle::Phase;
 use crate::limits::COLD_READERS_MAX;
 use crate::scheduler::turns::take_turns;
@@ -77,7 +78,10 @@ fn env_vars() -> impl Iterator<Item = (String, String)> {
 }
 
 fn run(options: &StartOptions, clock: Clock) -> anyhow::Result<()> {
-    let config = BrokerConfig::load(options, env_vars())?;
+    let mut config = BrokerConfig::load(options, env_vars())?;
+    if let Some(options) = protections::check(&config, options)? {
+        config = BrokerConfig::load(&options, env_vars())?;
+    }
     crate::tiered::check_settings_supported(config.static_configs())?;
 
     for folder in config

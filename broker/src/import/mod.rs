@@ -10,6 +10,7 @@ mod catalog;
 mod copy;
 mod partition;
 mod plan;
+pub(crate) mod protections;
 mod security;
 mod settings;
 mod source;
@@ -27,8 +28,6 @@ use source::Source;
 pub(crate) use target::write_metadata_log;
 
 const COLUMNS: &[&str] = &["TOPIC", "PARTITIONS", "BYTES", "TAKEN", "NOTES"];
-
-const STATIC_SETTINGS: &str = "Kafka's server.properties is not imported: without it, topics that have no retention of their own lose records older than 7 days, and ACLs are not enforced";
 
 /// Runs the import, or lists what it would import. `progress` receives the completed and the total
 /// bytes.
@@ -87,10 +86,7 @@ pub(crate) fn import(
     }
     Ok(listing(
         &plan,
-        vec![
-            STATIC_SETTINGS.to_owned(),
-            format!("start a node on it: {start_command}"),
-        ],
+        vec![format!("start a node on it: {start_command}")],
     ))
 }
 

@@ -167,10 +167,6 @@ impl SecurityMetadata {
                 "ACLs: {acls}, SCRAM credentials: {credentials}, quotas: {quotas}"
             ));
         }
-        if acls > 0 {
-            let reason = "ACLs are enforced only with authorizer.class.name and super.users; without them every request is allowed";
-            converted.notices.push(reason.to_owned());
-        }
 
         converted
     }

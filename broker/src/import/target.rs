@@ -21,7 +21,7 @@ use super::copy::can_reflink;
 use super::partition::{ImportedLog, PartitionError};
 use super::plan::{Plan, PlannedPartition, PlannedTopic};
 use super::source::Source;
-use super::{cannot_write, failure, settings};
+use super::{cannot_write, failure, protections, settings};
 use crate::clock::Clock;
 use crate::random::random_uuid;
 use crate::storage::staging::StagingDir;
@@ -88,6 +88,7 @@ pub(super) fn populate(
     }
 
     content.import_configs(catalog, plan);
+    protections::write(staging.path(), &plan.security).map_err(|error| cannot_write(&error))?;
     content.records.append(&mut plan.security);
     let ids = ProducerIdsAllocated {
         broker: source.node,

@@ -164,6 +164,8 @@ impl Links {
             )));
         }
 
+        self.source_acls(&trial).await.map_err(invalid)?;
+
         link.source_cluster = catalog.cluster_id.into();
         self.command(|controller| controller.create_link(link.clone()))
             .await?;

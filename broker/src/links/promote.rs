@@ -9,7 +9,8 @@ use thalweg_link::blocker::{Blocker, Obstacle};
 use thalweg_link::cutover::Observed;
 use thalweg_link::groups;
 use thalweg_link::positions::differences;
-use thalweg_link::survey::{self, Bound};
+use thalweg_link::survey::{self, Bound, Catalog};
+use thalweg_metadata::config::ConfigResource;
 use thalweg_metadata::controller::Refusal;
 use thalweg_metadata::record::{LinkSet, MirrorSet, MirrorState};
 use thalweg_model::{ErrorCode, ProducerId};
@@ -17,6 +18,7 @@ use thalweg_wire::messages::AlterLinkRequest;
 use tokio::time::{sleep, timeout};
 
 use super::admin::{Details, invalid};
+use super::syncer::LinkSyncer;
 use super::{Links, positions};
 use crate::limits::{LINK_QUIET, LINK_REPORT_TIMEOUT, LINK_SOURCE_TIMEOUT};
 
@@ -121,6 +123,38 @@ impl Links {
         Ok(mirrors)
     }
 
+    /// The topics that would store what the source masks or drops, because a module is missing here.
+    async fn missing_transforms(
+        &self,
+        syncer: &LinkSyncer,
+        catalog: &Catalog,
+    ) -> Result<Vec<Blocker>, String> {
+        const KEY: &str = "produce.transforms";
+        let all = survey::configs(&syncer.source, catalog.topics.keys()).await;
+        let all = all.map_err(|error| format!("the source's configs cannot be read: {error}"))?;
+        let (image, mut blockers) = (self.cluster.image(), Vec::new());
+        for (name, configs) in all {
+            let wanted = configs
+                .ok()
+                .and_then(|mut it| it.remove(KEY))
+                .map(|it| it.value);
+            let present = image
+                .configs(&ConfigResource::Topic(Arc::clone(&name)))
+                .get(KEY);
+            if wanted
+                .is_some_and(|it| !it.is_empty() && present.is_none_or(|present| **present != *it))
+            {
+                blockers.push(
+                    format!(
+                        "topic '{name}' lacks the source's {KEY}; the link's status names the cause"
+                    )
+                    .into(),
+                );
+            }
+        }
+        Ok(blockers)
+    }
+
     /// Selects the topics to promote into `checked`, and returns the reasons why promoting them is
     /// unsafe.
     async fn blockers(
@@ -158,6 +192,7 @@ impl Links {
 
         let names: BTreeSet<_> = checked.iter().map(|mirror| &mirror.name).collect();
         catalog.topics.retain(|name, _| names.contains(name));
+        blockers.extend(self.missing_transforms(&syncer, &catalog).await?);
         let before = survey::offsets(&syncer.source, &catalog, Bound::End).await;
         sleep(LINK_QUIET).await;
         let reports = self.collect_reports(&link.name).await;

@@ -2,7 +2,7 @@
 //! records the states that the leaders report.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use thalweg_link::settings::Selection;
 use thalweg_link::survey::{self, Catalog};
 use thalweg_link::throttle::Progress;
 use thalweg_metadata::Controller;
+use thalweg_metadata::acl::Acl;
 use thalweg_metadata::controller::{AlterQuotas, Outcome};
 use thalweg_metadata::record::{LinkSet, MirrorSet, MirrorState};
 use thalweg_model::Uuid;
@@ -252,6 +253,30 @@ impl Links {
             .map_err(|error| error.to_string())
     }
 
+    /// The ACLs that the link has to copy, or why its mirrors would lack their protection.
+    pub(super) async fn source_acls(
+        &self,
+        syncer: &LinkSyncer,
+    ) -> Result<Option<BTreeSet<Acl>>, String> {
+        if !syncer.selection.copies_acls {
+            return Ok(None);
+        }
+        let (cause, remedy) = match survey::acls(&syncer.source).await {
+            Ok(Some(_)) if self.config.authorizer().is_none() => (
+                "the source has ACLs, and this cluster has no authorizer, so every client could read the mirrors".to_owned(),
+                "set authorizer.class.name on all nodes",
+            ),
+            Ok(acls) => return Ok(acls),
+            Err(error) => (
+                format!("the source's ACLs cannot be read: {error}"),
+                "give the link's principal DESCRIBE on the source cluster",
+            ),
+        };
+        Err(format!(
+            "{cause}; {remedy}, or do without the ACLs with --copy-acls false"
+        ))
+    }
+
     /// Copies ACLs, quotas, topics and their configs once. ACLs come first, so that they protect
     /// new topics.
     pub(super) async fn sync_metadata(
@@ -267,20 +292,17 @@ impl Links {
         } = syncer;
 
         let (mut catalog, mut notices) = (syncer.catalog().await?, Vec::new());
-        if selection.copies_acls {
-            notices.extend(match survey::acls(source).await {
-                Ok(None) => Vec::new(),
-                Ok(Some(_)) if self.config.authorizer().is_none() => {
-                    vec!["ACLs are not copied: this cluster has no authorizer".to_owned()]
-                }
-                Ok(Some(acls)) => {
-                    self.apply(|controller| {
-                        controller.follow_acls(link, &acls, is_first, random_uuid)
-                    })
-                    .await?
-                }
-                Err(error) => vec![format!("ACLs are not copied: {error}")],
-            });
+        let mut may_add_topics = true;
+        match self.source_acls(syncer).await {
+            Ok(None) => {}
+            Ok(Some(acls)) => notices.extend(
+                self.apply(|controller| controller.follow_acls(link, &acls, is_first, random_uuid))
+                    .await?,
+            ),
+            Err(reason) => {
+                notices.push(format!("no new topic is mirrored: {reason}"));
+                may_add_topics = false;
+            }
         }
 
         if selection.copies_quotas {
@@ -305,6 +327,11 @@ impl Links {
             .literals()
             .filter(|name| !catalog.topics.contains_key(*name));
         notices.extend(missing.map(|name| format!("topic '{name}' does not exist at the source, or the link's principal lacks DESCRIBE on it")));
+
+        if !may_add_topics {
+            let image = self.cluster.image();
+            catalog.topics.retain(|name, _| image.topic(name).is_some());
+        }
 
         let configs = survey::configs(source, catalog.topics.keys()).await;
         let mut topics = Vec::new();

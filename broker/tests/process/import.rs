@@ -19,7 +19,7 @@ use thalweg_wire::{MetadataValue, Str};
 
 use crate::commands::run_ok;
 use crate::files::files;
-use crate::harness::{Broker, batch};
+use crate::harness::{Broker, batch, eventually, next_port};
 
 /// A stopped Kafka's log directory.
 pub(crate) struct KafkaLogDir {
@@ -218,6 +218,13 @@ fn acls_and_quotas_are_imported_and_unsupported_ones_are_reported() {
         }
     }
 
+    let refusal = Broker::start_on(&new, next_port(), &["node.id=4"])
+        .err()
+        .unwrap();
+    assert!(
+        refusal.contains("authorizer.class.name=") && refusal.contains("needs.authorizer"),
+        "{refusal}"
+    );
     let settings = [
         "node.id=4",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -226,6 +233,53 @@ fn acls_and_quotas_are_imported_and_unsupported_ones_are_reported() {
     let broker = Broker::start_with(&new, &settings);
     let acls = run_ok(&broker, &["acl", "list", "-o", "json"], b"");
     assert!(acls.contains("alice") && !acls.contains("bob"), "{acls}");
+
+    drop(broker);
+    let file = new.join("imported.properties");
+    let opened = fs::read_to_string(&file)
+        .unwrap()
+        .replace("needs.authorizer=true", "");
+    fs::write(&file, opened).unwrap();
+    Broker::start_with(&new, &["node.id=4"]);
+}
+
+#[test]
+fn imported_records_are_kept_until_a_retention_is_given() {
+    let dir = tempfile::tempdir().unwrap();
+    let (old, new) = (dir.path().join("kafka"), dir.path().join("new"));
+    let mut kafka = KafkaLogDir::new(old.clone());
+    let mut builder = BatchBuilder::new(BatchOptions::default());
+    builder.push(&NewRecord {
+        timestamp: Timestamp(1_000),
+        key: None,
+        value: Some(b"old"),
+        headers: &[],
+    });
+    let stored = builder
+        .finish()
+        .unwrap()
+        .assign(Offset::ZERO, LeaderEpoch::ZERO);
+    kafka.topic("kept", stored.bytes());
+    kafka.topic("expiring", stored.bytes());
+    kafka.setting("expiring", "retention.ms", "60000");
+    kafka.close();
+    assert!(import(&old, &new, &[]).1);
+
+    let settings = [
+        "node.id=4",
+        "log.retention.check.interval.ms=50",
+        "log.retention.hours=168",
+    ];
+    let is_empty = |broker: &Broker, topic| {
+        run_ok(broker, &["consume", topic, "--from-beginning"], b"").is_empty()
+    };
+    let mut broker = Broker::start_with(&new, &settings[..2]);
+    assert!(eventually(|| is_empty(&broker, "expiring")));
+    assert!(!is_empty(&broker, "kept"));
+    assert!(broker.log().contains("set log.retention.hours"));
+    assert!(broker.terminate().success());
+    let broker = Broker::start_with(&new, &settings);
+    assert!(eventually(|| is_empty(&broker, "kept")));
 }
 
 #[test]

@@ -25,12 +25,11 @@ const ALWAYS: [&str; 10] = [
     "retention.ms",
 ];
 
-/// Prefixes of configs that depend on the source's brokers, bucket or SmartModules.
-const LOCAL: [&str; 5] = [
+/// Prefixes of configs that depend on the source's brokers or bucket.
+const LOCAL: [&str; 4] = [
     "follower.replication.",
     "leader.replication.",
     "local.retention.",
-    "produce.",
     "remote.",
 ];
 

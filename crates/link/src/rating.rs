@@ -230,7 +230,7 @@ fn rate_security(
         Ok(None) => None,
         Ok(Some(acls)) if destination.is_some_and(|item| !item.has_authorizer) => {
             let note = format!(
-                "{} ACLs are not copied: the destination has no authorizer, so it allows everything",
+                "{} ACLs are not copied: the destination has no authorizer, so a link needs --copy-acls false",
                 acls.len()
             );
             Some((Rating::Differs, note))

@@ -40,6 +40,12 @@ pub type Settings = BTreeMap<Text, Text>;
 pub struct Patterns(Vec<String>);
 
 impl Patterns {
+    /// Takes each text as one pattern.
+    #[must_use]
+    pub fn new(patterns: Vec<String>) -> Self {
+        Self(patterns)
+    }
+
     /// Reads a list with commas.
     #[must_use]
     pub fn parse(list: &str) -> Self {
@@ -188,6 +194,13 @@ pub fn altered(before: &Settings, changes: &Settings) -> Settings {
     after.retain(|key, _| keeps_connection || is_option(key));
     after.extend(changes.clone());
     after
+}
+
+/// Whether these settings hold a password or a private key.
+#[must_use]
+pub fn has_credentials(settings: &Settings) -> bool {
+    let keys = ["sasl.password", "sasl.jaas.config", "ssl.keystore.key"];
+    keys.iter().any(|key| settings.contains_key(*key))
 }
 
 /// Whether a setting holds no secret.

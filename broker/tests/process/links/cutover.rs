@@ -58,8 +58,8 @@ fn offsets_groups_and_transactions_move_and_come_back() {
     cli(&source, "topic create t expired -c retention.ms=-1");
     produce(&source, "t", "a=0\nb=1\nc=2\n");
     produce(&source, "expired", "a=0\nb=1\n");
-    cli(&source, "topic delete-records t --before-offset 1");
-    cli(&source, "topic delete-records expired --all");
+    cli(&source, "topic delete-records t --before-offset 1 --yes");
+    cli(&source, "topic delete-records expired --all --yes");
     assert_eq!(
         source
             .connect()
@@ -162,7 +162,7 @@ fn a_forced_promotion_aborts_open_transactions() {
     cli(&mirror, "link pause l");
     source.kill();
     assert!(cli_error(&mirror, "link promote l").contains("the link is paused"));
-    let forced = run(&mirror, &["link", "promote", "l", "--force"], b"");
+    let forced = run(&mirror, &["link", "promote", "l", "--force", "--yes"], b"");
     assert!(
         forced.stderr.contains("open transactions are aborted") && forced.code == Some(0),
         "{}",
@@ -203,7 +203,7 @@ fn a_compacted_topic_keeps_its_gaps_and_follows_the_source() {
     commit(&source, "moved", "t", 3);
     commit(&source, "g", "t", 5);
     cli(&source, "topic create new skipped");
-    cli(&source, "topic add-partitions t --to 2");
+    cli(&source, "topic add-partitions t --to 2 --yes");
     cli(&source, "topic alter t --set retention.bytes=12345");
     refresh_link(&mirror);
     await_drained(&mirror, "new");
@@ -213,7 +213,7 @@ fn a_compacted_topic_keeps_its_gaps_and_follows_the_source() {
     assert!(cli(&mirror, "topic describe t").contains("12345"));
     assert!(!cli(&mirror, "topic list").contains("skipped"));
     assert!(
-        cli_error(&mirror, "topic add-partitions t --to 3")
+        cli_error(&mirror, "topic add-partitions t --to 3 --yes")
             .contains("add partitions at the source")
     );
     assert!(eventually(|| committed(&mirror, "g").is_some()

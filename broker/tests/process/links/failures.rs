@@ -71,7 +71,7 @@ fn a_truncated_or_recreated_topic_fails_and_keeps_its_records() {
     refresh_link(&mirror);
     await_drained(&mirror, "regrown");
     assert_eq!(records(&mirror, "regrown"), records(&source, "regrown"));
-    cli(&mirror, "link delete l --delete-topics");
+    cli(&mirror, "link delete l --delete-topics --yes");
     assert_eq!(cli(&mirror, "topic list"), "");
 }
 

@@ -119,7 +119,7 @@ fn force_is_offered_only_when_the_source_does_not_respond() {
         &["only if it is lost for good, --force"],
     );
     assert_has(
-        &notices(&mirror, "link promote l --force"),
+        &notices(&mirror, "link promote l --force --yes"),
         &["group 'tried' keeps the offsets"],
     );
 }

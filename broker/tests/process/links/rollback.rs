@@ -94,7 +94,7 @@ fn missing_mirror_records_are_reported_before_anything_is_written() {
     pair.promote();
     produce(mirror, "a", "k=1\n");
     produce(mirror, "t", "k=1\nk=2\nk=3\nk=4\n");
-    cli(mirror, "topic delete-records t --before-offset 3");
+    cli(mirror, "topic delete-records t --before-offset 3 --yes");
     commit(mirror, "g", "t", 4);
     pair.assert_refused("", "'t' partition 0 no longer has offsets 1 to 2");
     assert_eq!(records(source, "a"), ["0@0:k=0"]);
@@ -108,7 +108,7 @@ fn missing_mirror_records_are_reported_before_anything_is_written() {
 
     // Records that are already copied back may be deleted in both clusters.
     for broker in [source, mirror] {
-        cli(broker, "topic delete-records t --all");
+        cli(broker, "topic delete-records t --all --yes");
     }
     produce(mirror, "t", "k=5\n");
     let expected = ("a\t0\t1\t0\nt\t0\t1\t1\n".to_owned(), String::new());
@@ -122,7 +122,7 @@ fn a_repartition_topic_may_lack_what_its_application_has_processed() {
     produce(&pair.source, topic, "k=0\n");
     pair.promote();
     produce(&pair.mirror, topic, "k=1\nk=2\nk=3\n");
-    let purge = format!("topic delete-records {topic} --before-offset 3");
+    let purge = format!("topic delete-records {topic} --before-offset 3 --yes");
     cli(&pair.mirror, &purge);
     commit(&pair.mirror, "other", topic, 3);
     commit(&pair.mirror, "app", topic, 2);
@@ -143,7 +143,7 @@ fn after_forced_promotion_only_later_keys_count_as_deleted() {
     create(mirror, source, "");
     await_drained(mirror, "t");
     cli(mirror, "link pause l");
-    cli(mirror, "link promote l --force");
+    cli(mirror, "link promote l --force --yes");
     produce(mirror, "t", "late=1\n");
     pair.roll_back("");
     produce(mirror, "t", "early=\nlate=\n");
@@ -162,7 +162,7 @@ fn compacted_tombstone_deletes_its_key_but_retention_does_not() {
     produce(source, "t", "expired=0\n");
     produce(source, "t", "gone=1\nkept=2\n");
     pair.promote();
-    cli(mirror, "topic delete-records t --before-offset 1");
+    cli(mirror, "topic delete-records t --before-offset 1 --yes");
     produce(mirror, "t", "gone=\n");
     pair.compact_away("gone");
     let (_, notices) = pair.roll_back("");
@@ -307,7 +307,7 @@ fn a_forced_promotion_is_rolled_back_if_the_source_aborts_too() {
         await_drained(mirror, topic);
     }
     cli(mirror, "link pause l");
-    cli(mirror, "link promote l --force");
+    cli(mirror, "link promote l --force --yes");
     for topic in topics {
         await_topic(mirror, topic, |of| of["state"] == "promoted");
         produce(mirror, topic, "k=3\n");
@@ -348,7 +348,7 @@ fn a_source_topic_that_was_created_again_is_left_alone() {
     produce(source, "t", "a=0\nb=1\n");
     pair.promote();
     produce(&pair.mirror, "t", "c=2\n");
-    cli(source, "topic delete t");
+    cli(source, "topic delete t --yes");
     cli(source, create);
     produce(source, "t", "x=0\n");
     pair.assert_refused("", "it ends at offset 1, before 2");

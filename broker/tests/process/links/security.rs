@@ -59,10 +59,13 @@ fn acls_and_quotas_follow_and_missing_rights_stop_one_topic() {
         plan.stdout,
         plan.stderr
     );
-    cli(
-        &mirror,
-        &format!("link create l --source-config {}", file.display()),
+    let create = format!("link create l --source-config {}", file.display());
+    let error = cli_error(&mirror, &create);
+    assert!(
+        error.contains("--source-on-nodes") && error.contains("--store-credentials"),
+        "{error}"
     );
+    cli(&mirror, &format!("{create} --store-credentials"));
     await_drained(&mirror, "open");
     await_cause(&mirror, "closed", "stopped", "lacks READ");
     assert!(
@@ -196,4 +199,73 @@ fn the_registry_is_read_only_until_its_topic_is_promoted() {
     assert_eq!(register(&source, "long").ok()["id"], 2);
     cli(&mirror, "link promote l --wait");
     assert_eq!(register(&mirror, "string").ok()["id"], 3);
+}
+
+#[test]
+fn a_protected_source_is_not_mirrored_into_an_open_cluster() {
+    let data = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let source = Broker::start_with(data[0].path(), &[AUTHORIZER, "super.users=User:ANONYMOUS"]);
+    let mirror = Broker::start(data[1].path());
+    produce(&source, "t", "a=0\n");
+    cli(&source, "acl allow alice read --topic t");
+    let error = cli_error(
+        &mirror,
+        &format!("link create l --source 127.0.0.1:{}", source.port),
+    );
+    assert!(error.contains("--copy-acls false"), "{error}");
+    assert_eq!(cli(&mirror, "topic list"), "");
+
+    super::create(&mirror, &source, "--copy-acls false");
+    await_drained(&mirror, "t");
+    cli(&mirror, "link alter l --copy-acls true");
+    let notices = || status(&mirror)["notices"].to_string();
+    assert!(eventually(|| notices().contains("no new topic is mirrored")));
+    produce(&source, "new", "a=0\n");
+    assert!(cli_error(&mirror, "link promote l").contains("'new' is not mirrored"));
+}
+
+#[test]
+fn a_promoted_topic_masks_as_its_source_did() {
+    let data = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [source, mirror] = [0, 1].map(|at| Broker::start(data[at].path()));
+    for broker in [&source, &mirror] {
+        crate::module_cache::share(broker, &["filter.wasm.gz"]);
+    }
+    let mask = "produce.transforms=mask-json(field:card)";
+    cli(&source, "topic create refused");
+    cli(
+        &source,
+        &format!(
+            "topic create early -c {mask} -c produce.errors.deadletterqueue.topic.name=refused"
+        ),
+    );
+    for topic in ["late", "module"] {
+        cli(&source, &format!("topic create {topic}"));
+    }
+    produce(&source, "early", "a={\"card\":\"4111\"}\n");
+    super::create(&mirror, &source, "");
+    for topic in ["early", "late", "module", "refused"] {
+        await_drained(&mirror, topic);
+    }
+    cli(&source, &format!("topic alter late --set {mask}"));
+    crate::chains::store(&mut source.connect(), "eu", "filter.wasm.gz");
+    cli(&source, "topic alter module --set produce.transforms=eu");
+    let error = cli_error(&mirror, "link promote l");
+    assert!(
+        error.contains("'module' lacks the source's produce.transforms"),
+        "{error}"
+    );
+    crate::chains::store(&mut mirror.connect(), "eu", "filter.wasm.gz");
+    cli(&mirror, "link promote l --wait");
+
+    produce(&mirror, "early", "b={\"card\":\"5500\"}\nc=broken\n");
+    produce(&mirror, "late", "b={\"card\":\"5500\"}\n");
+    produce(&mirror, "module", "a=US\nb=EU\n");
+    assert_eq!(
+        records(&mirror, "early"),
+        [r#"0@0:a={"card":"***"}"#, r#"0@1:b={"card":"***"}"#]
+    );
+    assert_eq!(records(&mirror, "late"), [r#"0@0:b={"card":"***"}"#]);
+    assert_eq!(records(&mirror, "module"), ["0@0:b=EU"]);
+    assert_eq!(records(&mirror, "refused").len(), 1);
 }

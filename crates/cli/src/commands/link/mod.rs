@@ -12,7 +12,7 @@ mod verify;
 use clap::{Args, Subcommand};
 use thalweg_link::Action as Change;
 use thalweg_link::blocker::Obstacle;
-use thalweg_link::settings::{ON_NODES, Settings, THROTTLE};
+use thalweg_link::settings::{ON_NODES, Settings, THROTTLE, has_credentials};
 use thalweg_wire::messages::alter_link_request::AlteredLinkSetting;
 use thalweg_wire::messages::{AlterLinkRequest, AlterLinkResponse};
 
@@ -86,6 +86,9 @@ struct SettingsArgs {
     /// credentials
     #[arg(long, conflicts_with_all = ["source", "source_config"])]
     source_on_nodes: bool,
+    /// Store the password or key of --source-config unencrypted in the metadata log of every node
+    #[arg(long, requires = "source_config")]
+    store_credentials: bool,
     #[command(flatten)]
     selection: SelectionArgs,
     /// Bytes per second that each node may fetch, such as 50MB; 0 for no limit
@@ -164,7 +167,15 @@ impl SettingsArgs {
         if self.source_on_nodes {
             return Ok([(ON_NODES.into(), "true".into())].into());
         }
-        self.source.required()
+        let settings = self.source.required()?;
+        if has_credentials(&settings) && !self.store_credentials {
+            let name = &self.link.name;
+            return Err(Failure::new(format!("link '{name}' would store the source's credentials unencrypted on every node"))
+                .fix(format!(
+                    "copy the file to {name}.properties in each node's thalweg.link.sources.dir, and pass --source-on-nodes; or accept it with --store-credentials"
+                )));
+        }
+        Ok(settings)
     }
 
     fn settings(&self, mut connection: Settings) -> Settings {
