@@ -57,4 +57,4 @@ if [ "$hash" != "$found" ]; then
     exit 1
 fi
 echo "same SHA-256: $hash"
-"$thalweg" topic delete "$topic" -b "$broker" >/dev/null
+"$thalweg" topic delete "$topic" --yes -b "$broker" >/dev/null

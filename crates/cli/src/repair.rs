@@ -49,11 +49,6 @@ pub(crate) fn recover(options: &RecoverOptions, recover: crate::Repair) -> ExitC
     let result = run(true).and_then(|plan| {
         print(&mut out, &plan)?;
         if !options.dry_run {
-            if !options.yes && !out.can_prompt() {
-                return Err(Failure::new("nothing was changed")
-                    .why("a recovery cannot be undone, and there is no terminal to confirm it on")
-                    .fix("pass --yes"));
-            }
             out.confirm(options.yes, "Recover the cluster from these directories?")?;
             run(false)?;
             out.notice("recovered: start the surviving nodes");

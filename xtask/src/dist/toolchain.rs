@@ -42,6 +42,11 @@ pub(super) fn host() -> String {
 /// Installs what a build for the target needs, and returns the variables for cargo.
 pub(super) fn prepare(target: &str, cross: Option<&Cross>) -> Result<Vec<(String, String)>> {
     rustup(target)?;
+    if target.ends_with("-apple-darwin") {
+        // The wheel's tag promises this release, and C code would default to the build machine's.
+        let oldest = ("MACOSX_DEPLOYMENT_TARGET".to_owned(), "11.0".to_owned());
+        return Ok(vec![oldest]);
+    }
     if let Some(cross) = cross.filter(|cross| cross.triple != host()) {
         return cross_tools(cross);
     }

@@ -681,12 +681,26 @@ fn topic_acl_filter_matches_literal_prefixed_and_wildcard_patterns() {
         ("b", "topic", "ord", "prefixed"),
         ("c", "topic", "*", "literal"),
         ("d", "topic", "ord", "literal"),
-        ("e", "topic", "*", "prefixed"),
         ("f", "group", "orders", "literal"),
     ] {
         let acl = json!({"principal": format!("User:{user}"), "operation": "read",
             "resource_type": kind, "resource_name": name, "pattern_type": pattern});
         call("POST /api/v1/acls", &acl.to_string());
+    }
+    for (principal, pattern) in [
+        ("User:e", "prefixed"),
+        ("User:e ", "literal"),
+        ("user:e", "literal"),
+    ] {
+        let acl = json!({"principal": principal, "operation": "read", "permission": "deny",
+            "resource_type": "topic", "resource_name": "*", "pattern_type": pattern});
+        send(
+            &node.broker,
+            "POST /api/v1/acls",
+            &acl.to_string(),
+            &["-u", "admin:pw"],
+        )
+        .assert(400, "would match no");
     }
     let found = call("GET /api/v1/acls?topic=orders&sort=-principal", "");
     let found = found["items"].as_array().unwrap().iter();

@@ -225,7 +225,7 @@ fn quotas_are_set_listed_and_deleted_by_entity() {
 }
 
 const READ_COMMITTED: &str = "consume t --from-beginning --committed";
-const ABORT_IN_PARTITION: &str = "transaction abort --topic t -p 0 --start-offset 0";
+const ABORT_IN_PARTITION: &str = "transaction abort --topic t -p 0 --start-offset 0 --yes";
 
 /// Opens a transaction that hides a later record from `read_committed` consumers.
 fn blocking_transaction(broker: &Broker) -> Producer {
@@ -257,7 +257,7 @@ fn an_ongoing_transaction_is_described_and_aborted_through_its_coordinator() {
     assert_cli_fails(&broker, ABORT_IN_PARTITION, "transaction abort billing");
     assert_cli_fails(
         &broker,
-        "transaction abort --topic v -p 0 --start-offset 0",
+        "transaction abort --topic v -p 0 --start-offset 0 --yes",
         "is a view",
     );
     assert_cli_fails(
@@ -267,21 +267,21 @@ fn an_ongoing_transaction_is_described_and_aborted_through_its_coordinator() {
     );
     assert_cli_fails(
         &broker,
-        "transaction abort missing",
+        "transaction abort missing --yes",
         "TRANSACTIONAL_ID_NOT_FOUND",
     );
 
-    cli(&broker, "transaction abort billing");
+    cli(&broker, "transaction abort billing --yes");
     assert!(eventually(|| cli(&broker, READ_COMMITTED) == "later\n"));
     assert_ne!(producer.end(true).unwrap(), 0);
-    assert_cli_fails(&broker, "transaction abort billing", "not Ongoing");
+    assert_cli_fails(&broker, "transaction abort billing --yes", "not Ongoing");
 }
 
 #[test]
 fn a_hanging_transaction_is_found_and_aborted_in_its_partition() {
     let (mut broker, data) = single_node();
     blocking_transaction(&broker);
-    cli(&broker, "topic delete __transaction_state");
+    cli(&broker, "topic delete __transaction_state --yes");
     assert!(broker.terminate().success());
     let broker = Broker::start(data.path());
     // The record has no timestamp, so its age counts from 1970.

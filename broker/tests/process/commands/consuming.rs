@@ -83,7 +83,7 @@ fn partitions_that_are_added_meanwhile_are_consumed_from_their_start() {
         (child, lines)
     });
 
-    cli(&broker, "topic add-partitions t --by 1");
+    cli(&broker, "topic add-partitions t --by 1 --yes");
     cli(&broker, "produce t -p 1 -v new");
     for (mut child, mut lines) in consumers {
         assert_eq!(lines.next().unwrap().unwrap(), "new");

@@ -83,7 +83,7 @@ fn files_are_read_in_every_format_and_encoding() {
                 args[1] = &topic;
                 run_ok(&broker, &args, &bytes);
                 assert_eq!(stored(&broker, &topic), "a|Zoë\nb|2\n", "{form} {text:?}");
-                run_ok(&broker, &["topic", "delete", &topic], b"");
+                run_ok(&broker, &["topic", "delete", &topic, "--yes"], b"");
             }
         }
     }

@@ -140,7 +140,10 @@ fn options_and_variables_take_precedence_over_the_current_profile() {
     }
 
     assert_eq!(
-        succeeds(home, "thalweg profile delete a && thalweg profile list"),
+        succeeds(
+            home,
+            "thalweg profile delete a --yes && thalweg profile list"
+        ),
         format!("b\tno\t{b}\n")
     );
 }

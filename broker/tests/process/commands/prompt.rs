@@ -14,7 +14,7 @@ use thalweg_wire::messages::{
     AlterShareGroupOffsetsRequest, FindCoordinatorRequest, JoinGroupRequest, SyncGroupRequest,
 };
 
-use super::{CommandOutput, run, run_ok};
+use super::{CommandOutput, cli, run, run_ok};
 use crate::harness::{Broker, eventually, next_port, signal};
 
 /// Starts a broker with a topic that holds the given number of records.
@@ -47,7 +47,7 @@ fn delete_records_by_offset_or_time_keeps_the_rest() {
     let dir = tempfile::tempdir().unwrap();
     let broker = with_records(&dir, "t", 107);
     let delete = |more: &[&str]| {
-        let args = [&["topic", "delete-records", "t"], more].concat();
+        let args = [&["topic", "delete-records", "t", "--yes"], more].concat();
         run(&broker, &args, b"")
     };
 
@@ -243,7 +243,7 @@ fn typos_get_suggestions_and_durations_are_parsed() {
             "retention.ms",
         ),
         (&["config", "get", "topic", "ordesr"], "orders"),
-        (&["topic", "delete", "ordesr"], "orders"),
+        (&["topic", "delete", "ordesr", "--yes"], "orders"),
         (&["topic", "delete-records", "ordesr", "--all"], "orders"),
         (&["consume", "ordesr"], "orders"),
         (&["produce", "ordesr", "-v", "1"], "orders"),
@@ -367,4 +367,50 @@ fn bare_command_starts_a_broker_and_mentions_help() {
     bare.wait().unwrap();
     assert!(first.contains("Starting a broker"), "{first}");
     assert!(first.contains("thalweg --help"), "{first}");
+}
+
+#[test]
+fn without_a_terminal_nothing_is_destroyed_unless_yes_is_given() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = with_records(&dir, "t", 3);
+    cli(
+        &broker,
+        "group reset-offsets g --topic t --to-earliest --execute",
+    );
+    let state = || {
+        ["apply --export", "group list", "consume t --from-beginning"]
+            .map(|line| run(&broker, &Vec::from_iter(line.split(' ')), b"").stdout)
+    };
+    for line in [
+        "topic add-partitions t --by 1",
+        "topic delete-records t --all",
+        "group delete g",
+        "topic delete t",
+    ] {
+        let before = state();
+        let refused = failed(&broker, &Vec::from_iter(line.split(' ')));
+        assert!(
+            refused.stderr.contains("pass --yes"),
+            "{line}: {}",
+            refused.stderr
+        );
+        assert_eq!(state(), before, "{line}");
+        cli(&broker, &format!("{line} --yes"));
+        assert_ne!(state(), before, "{line}");
+    }
+}
+
+#[test]
+fn an_acl_that_would_match_nothing_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(dir.path());
+    for arguments in [
+        &["ann", "read", "--topic", "pii.*"][..],
+        &["ann", "read", "--topic", "*", "--prefix"],
+        &["ann", "read", "--topic", "t", "--host", "localhost"],
+        &["user:ann", "read", "--topic", "t"],
+    ] {
+        let error = failed(&broker, &[&["acl", "deny"], arguments].concat()).stderr;
+        assert!(error.contains("would match no"), "{error}");
+    }
 }

@@ -98,15 +98,15 @@ fn schemas_are_administered() {
     schema("register other -", ITEM).fails_with("read-only");
     schema("mode --reset", "").succeeds();
 
-    schema("delete shop/item", "").fails_with("refer");
-    schema("delete .. --version 1", "").fails_with("cannot be the name");
-    schema("delete t-value --version 1", "").succeeds();
+    schema("delete shop/item --yes", "").fails_with("refer");
+    schema("delete .. --version 1 --yes", "").fails_with("cannot be the name");
+    schema("delete t-value --version 1 --yes", "").succeeds();
     assert_eq!(
         schema("describe t-value --deleted -o json", "").json()[0]["deleted"],
         true
     );
     assert_eq!(
-        schema("delete t-value --permanent -o json", "").json()["versions"],
+        schema("delete t-value --permanent --yes -o json", "").json()["versions"],
         json!([1])
     );
     schema("get --id 2", "").fails_with("not found");

@@ -4,6 +4,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use serde::{Deserialize, Serialize};
 use thalweg_client::check_text;
+use thalweg_metadata::acl;
 use thalweg_model::acl::{Operation, PatternType, Permission, ResourceType};
 use thalweg_wire::messages::create_acls_request::AclCreation;
 use thalweg_wire::messages::delete_acls_request::DeleteAclsFilter;
@@ -78,25 +79,18 @@ impl Acl {
         matches && self.resource_type == ResourceType::Topic.name()
     }
 
-    fn to_creation(&self) -> ApiResult<AclCreation> {
+    fn parse(&self) -> ApiResult<acl::Acl> {
         let pattern = self.pattern_type.as_deref().unwrap_or("LITERAL");
         let permission = self.permission.as_deref().unwrap_or("ALLOW");
-        Ok(AclCreation {
-            resource_type: parse_enum(
+        Ok(acl::Acl {
+            resource: parse_enum(
                 "resource_type",
                 &self.resource_type,
                 ResourceType::ALL,
                 ResourceType::name,
-            )?
-            .number(),
-            resource_name: self.resource_name.as_str().into(),
-            resource_pattern_type: parse_enum(
-                "pattern_type",
-                pattern,
-                PatternType::ALL,
-                PatternType::name,
-            )?
-            .number(),
+            )?,
+            name: self.resource_name.as_str().into(),
+            pattern: parse_enum("pattern_type", pattern, PatternType::ALL, PatternType::name)?,
             principal: self.principal.as_str().into(),
             host: self.host.as_deref().unwrap_or("*").into(),
             operation: parse_enum(
@@ -104,16 +98,21 @@ impl Acl {
                 &self.operation,
                 Operation::ALL,
                 Operation::name,
-            )?
-            .number(),
-            permission_type: parse_enum(
-                "permission",
-                permission,
-                Permission::ALL,
-                Permission::name,
-            )?
-            .number(),
+            )?,
+            permission: parse_enum("permission", permission, Permission::ALL, Permission::name)?,
         })
+    }
+}
+
+fn to_creation(acl: &acl::Acl) -> AclCreation {
+    AclCreation {
+        resource_type: acl.resource.number(),
+        resource_name: (&*acl.name).into(),
+        resource_pattern_type: acl.pattern.number(),
+        principal: (&*acl.principal).into(),
+        host: (&*acl.host).into(),
+        operation: acl.operation.number(),
+        permission_type: acl.permission.number(),
     }
 }
 
@@ -164,8 +163,11 @@ pub(super) async fn list(
 /// Creates an ACL.
 #[utoipa::path(post, path = "/acls", operation_id = "create_acl", tag = "access", request_body = Acl, responses((status = CREATED)))]
 pub(super) async fn create(caller: Caller, Body(acl): Body<Acl>) -> ApiResult<StatusCode> {
+    let acl = acl.parse()?;
+    let checked = acl.check_can_match();
+    checked.map_err(|flaw| ApiError::invalid(format!("cannot create the ACL: {flaw}")))?;
     let request = CreateAclsRequest {
-        creations: vec![acl.to_creation()?],
+        creations: vec![to_creation(&acl)],
     };
     for result in caller.client().send(&request).await?.results {
         check_text(
@@ -180,7 +182,7 @@ pub(super) async fn create(caller: Caller, Body(acl): Body<Acl>) -> ApiResult<St
 /// Deletes exactly one ACL.
 #[utoipa::path(delete, path = "/acls", operation_id = "delete_acl", tag = "access", params(Acl), responses((status = NO_CONTENT), (status = NOT_FOUND, body = ApiError)))]
 pub(super) async fn delete(caller: Caller, Query(acl): Query<Acl>) -> ApiResult<StatusCode> {
-    let acl = acl.to_creation()?;
+    let acl = to_creation(&acl.parse()?);
     let filters = vec![DeleteAclsFilter {
         resource_type_filter: acl.resource_type,
         resource_name_filter: Some(acl.resource_name),

@@ -1,9 +1,10 @@
 //! Chooses free loopback ports before anything is started.
 
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::ops::RangeInclusive;
 use std::str::FromStr;
+use std::time::Duration;
 
 use crate::failure::Failure;
 
@@ -27,6 +28,13 @@ impl FromStr for Ports {
 #[derive(Default)]
 pub(super) struct Reservation(Vec<TcpListener>);
 
+/// Whether a program accepts connections to this port. On macOS, a bind to 127.0.0.1 succeeds beside
+/// one to all addresses, and would take that program's local clients.
+fn is_served(port: u16) -> bool {
+    let address = (Ipv4Addr::LOCALHOST, port).into();
+    TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok()
+}
+
 impl Reservation {
     /// Reserves the first free port. Errors suggest `option` for choosing another.
     pub(super) fn take(&mut self, ports: &Ports, option: &str) -> Result<u16, Failure> {
@@ -34,7 +42,7 @@ impl Reservation {
         let failure = |message: String| {
             Failure::new(message).fix(format!("choose another port with {option} PORT"))
         };
-        for port in ports.0.clone() {
+        for port in ports.0.clone().filter(|port| !is_served(*port)) {
             match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
                 Ok(listener) => {
                     self.0.push(listener);
@@ -59,6 +67,18 @@ impl Reservation {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_port_is_served_while_a_program_listens_there() {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        assert!(is_served(port));
+        assert!(
+            Reservation::default()
+                .take(&Ports(port..=port), "--port")
+                .is_err()
+        );
+    }
 
     #[test]
     fn ports_are_one_or_a_range() {

@@ -52,6 +52,8 @@ pub(crate) struct Output {
     cluster_options: Option<String>,
     /// The profile in effect; errors and confirmations name it.
     profile: Option<String>,
+    /// Whether the command imitates a tool that asks for no confirmation.
+    pub(crate) never_asks: bool,
 }
 
 impl Output {
@@ -68,6 +70,7 @@ impl Output {
             format: default_format(is_terminal),
             cluster_options: None,
             profile: None,
+            never_asks: false,
         }
     }
 
@@ -192,13 +195,22 @@ impl Output {
         }
     }
 
-    /// Prompts for confirmation of an irreversible action. Without a terminal, as in a script, it
-    /// proceeds without one.
+    /// Prompts on a terminal before an action that destroys nothing. A script proceeds.
+    pub(crate) fn ask(&mut self, yes: bool, prompt: &str) -> Result<(), Failure> {
+        self.confirm(yes || !self.can_prompt(), prompt)
+    }
+
+    /// Prompts for confirmation of an irreversible action. Without a terminal it needs `--yes`.
     pub(crate) fn confirm(&mut self, yes: bool, prompt: &str) -> Result<(), Failure> {
-        if yes || !self.can_prompt() {
+        if yes || self.never_asks {
             return Ok(());
         }
         self.flush()?;
+        if !self.can_prompt() {
+            return Err(Failure::new("nothing was changed")
+                .why(format!("there is no terminal to confirm this on: {prompt}"))
+                .fix("pass --yes"));
+        }
         let prompt = escape_controls(prompt);
         let profile = self
             .profile

@@ -172,7 +172,7 @@ pub(super) const OPTIONS: &[(&str, &[(&str, &str)])] = &[
                 "--read-committed --isolation-level=read_committed",
                 "--committed",
             ),
-            ("--isolation-level=read_uncommitted", ""),
+            ("--isolation-level=read_uncommitted", "--uncommitted"),
             (
                 "--property=print.key=true --formatter-property=print.key=true",
                 "--format=%k\\t%v\\n",

@@ -1,7 +1,8 @@
 //! `thalweg acl allow` and `thalweg acl deny`.
 
 use clap::Args;
-use thalweg_model::acl::{Operation, Permission, ResourceType};
+use thalweg_metadata::acl::Acl;
+use thalweg_model::acl::{Operation, Permission};
 use thalweg_wire::Str;
 use thalweg_wire::messages::CreateAclsRequest;
 use thalweg_wire::messages::create_acls_request::AclCreation;
@@ -49,11 +50,18 @@ pub(crate) async fn execute(
         return Err(Failure::new("cannot create an ACL without a resource")
             .fix("add --topic, --group, --transactional-id or --cluster"));
     };
-    // Such an ACL would match nothing, and a DENY would only seem to protect.
-    if args.host.contains(',') || (resource == ResourceType::Topic && name.contains(',')) {
-        return Err(
-            Failure::new("no topic or address contains a comma").fix("create an ACL for each one")
-        );
+    for &operation in &args.operations {
+        let acl = Acl {
+            resource,
+            pattern: args.on.pattern(),
+            name: name.as_str().into(),
+            principal: principal(&args.user).into(),
+            host: args.host.as_str().into(),
+            operation,
+            permission,
+        };
+        let checked = acl.check_can_match();
+        checked.map_err(|flaw| Failure::new("cannot create the ACL").why(flaw.to_string()))?;
     }
 
     let creation = |operation: &Operation| AclCreation {

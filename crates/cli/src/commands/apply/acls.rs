@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
+use thalweg_metadata::acl::AclFlaw;
 use thalweg_model::acl::{Operation, PatternType, Permission, ResourceType};
 use thalweg_wire::messages::create_acls_request::AclCreation;
 use thalweg_wire::messages::delete_acls_request::DeleteAclsFilter;
@@ -49,13 +50,6 @@ impl Acl {
             _ => return Err("an ACL needs either a user, or a principal as TYPE:NAME".to_owned()),
         };
         let host = entry.host.as_deref().unwrap_or("*");
-        // Such an ACL would match nothing, and a DENY would only seem to protect.
-        if name.is_empty()
-            || host.contains(',')
-            || resource == ResourceType::Topic && name.contains(',')
-        {
-            return Err("an ACL has one name and one host".to_owned());
-        }
         if entry.cluster && entry.prefix {
             return Err("an ACL of the cluster has no prefix".to_owned());
         }
@@ -81,6 +75,26 @@ impl Acl {
             })
         })
         .collect()
+    }
+
+    pub(super) fn check_can_match(&self) -> Result<(), AclFlaw> {
+        let acl = thalweg_metadata::acl::Acl {
+            resource: self.resource,
+            pattern: self.pattern,
+            name: self.name.as_str().into(),
+            principal: self.principal.as_str().into(),
+            host: self.host.as_str().into(),
+            operation: self.operation,
+            permission: self.permission,
+        };
+        acl.check_can_match()
+    }
+
+    /// The name of its user, or else its principal.
+    pub(super) fn user(&self) -> &str {
+        self.principal
+            .strip_prefix("User:")
+            .unwrap_or(&self.principal)
     }
 
     /// Its entry in the file.

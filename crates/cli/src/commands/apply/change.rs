@@ -26,14 +26,30 @@ pub(super) struct Step {
 /// This has no `Debug`, because it holds passwords. A value of `None` is a deletion.
 pub(super) enum Change {
     CreateTopic(NewTopic),
-    AddPartitions(String, i32),
-    SetConfigs(String, Vec<(String, Option<String>)>),
+    AddPartitions {
+        topic: String,
+        old: usize,
+        new: i32,
+    },
+    SetConfigs(String, Vec<ConfigChange>),
     DeleteTopics(Vec<String>),
     SetPassword(String, String),
     DeleteUser(String),
     CreateAcl(Acl),
     DeleteAcl(Acl),
-    SetQuota(Vec<Component>, String, Option<f64>),
+    SetQuota {
+        entity: Vec<Component>,
+        key: String,
+        old: Option<f64>,
+        new: Option<f64>,
+    },
+}
+
+#[derive(Clone)]
+pub(super) struct ConfigChange {
+    pub(super) key: String,
+    pub(super) old: Option<String>,
+    pub(super) new: Option<String>,
 }
 
 pub(super) struct NewTopic {
@@ -58,20 +74,27 @@ impl Row for StepRow {
 }
 
 impl Step {
+    /// Whether only `--prune` makes such a step.
+    pub(super) fn deletes(&self) -> bool {
+        let removes_config = matches!(&self.change, Change::SetConfigs(_, all) if all.iter().any(|it| it.new.is_none()));
+        self.line.is_none() || removes_config
+    }
+
     pub(super) fn row(&self) -> StepRow {
         let (action, target) = match &self.change {
-            Change::CreateTopic(topic) => ("create topic", topic.name.clone()),
-            Change::AddPartitions(name, count) => (
+            Change::CreateTopic(topic) => ("create topic", topic.summary()),
+            Change::AddPartitions { topic, old, new } => (
                 "add partitions",
-                format!("{name}: {count} in all, so keys will move"),
+                format!("{topic}: {old} -> {new}, so keys will move"),
             ),
             Change::SetConfigs(name, changes) => {
-                let changes = changes.iter().map(|(key, value)| {
-                    format!("{key}={}", value.as_deref().unwrap_or("(default)"))
+                let changes = changes.iter().map(|ConfigChange { key, old, new }| {
+                    let [old, new] = [old, new].map(|it| it.as_deref().unwrap_or("(default)"));
+                    format!("{key}: {old} -> {new}")
                 });
                 (
                     "alter topic",
-                    format!("{name}: {}", Vec::from_iter(changes).join(" ")),
+                    format!("{name}: {}", Vec::from_iter(changes).join("; ")),
                 )
             }
             Change::DeleteTopics(names) => ("delete topics", names.join(" ")),
@@ -79,12 +102,23 @@ impl Step {
             Change::DeleteUser(name) => ("delete user", name.clone()),
             Change::CreateAcl(acl) => ("create ACL", acl.to_yaml()),
             Change::DeleteAcl(acl) => ("delete ACL", acl.to_yaml()),
-            Change::SetQuota(entity, key, Some(value)) => (
-                "set quota",
-                format!("{}: {key}={value}", quota::label(entity)),
-            ),
-            Change::SetQuota(entity, key, None) => {
-                ("delete quota", format!("{}: {key}", quota::label(entity)))
+            Change::SetQuota {
+                entity,
+                key,
+                old,
+                new,
+            } => {
+                let action = if new.is_some() {
+                    "set quota"
+                } else {
+                    "delete quota"
+                };
+                let [old, new] = [old, new]
+                    .map(|it| it.map_or_else(|| "(none)".to_owned(), |it| it.to_string()));
+                (
+                    action,
+                    format!("{}: {key}: {old} -> {new}", quota::label(entity)),
+                )
             }
         };
         StepRow { action, target }
@@ -113,19 +147,15 @@ impl Change {
         let is_kept = |key: &str| !TOPIC_REFERENCES.contains(&key);
         if let Self::CreateTopic(topic) = self {
             let configs = topic.configs.iter().filter(|(key, _)| is_kept(key));
-            let configs = configs.map(|(key, value)| {
-                (
-                    key.replace("view.transforms", "produce.transforms"),
-                    value.clone(),
-                )
-            });
+            let configs =
+                configs.map(|(key, value)| (key.replacen("view.", "produce.", 1), value.clone()));
             Some(Self::CreateTopic(NewTopic {
                 name: topic.name.clone(),
                 configs: configs.collect(),
                 ..*topic
             }))
         } else if let Self::SetConfigs(name, changes) = self {
-            let changes = changes.iter().filter(|(key, _)| is_kept(key));
+            let changes = changes.iter().filter(|it| is_kept(&it.key));
             Some(Self::SetConfigs(name.clone(), changes.cloned().collect()))
         } else {
             None
@@ -136,13 +166,29 @@ impl Change {
         let client = &session.client;
         match self {
             Self::CreateTopic(topic) => topic.create(client, validate_only).await,
-            Self::AddPartitions(name, count) => {
-                topic::grow(client, name, *count, validate_only).await
+            Self::AddPartitions { topic, new, .. } => {
+                topic::grow(client, topic, *new, validate_only).await
             }
+            // Nothing is left to validate without the references, and the topic may not exist yet.
+            Self::SetConfigs(_, changes) if changes.is_empty() => Ok(()),
             Self::SetConfigs(name, changes) => {
-                settings::alter(session, settings::Kind::Topic, name, changes, validate_only).await
+                let changes =
+                    Vec::from_iter(changes.iter().map(|it| (it.key.clone(), it.new.clone())));
+                settings::alter(
+                    session,
+                    settings::Kind::Topic,
+                    name,
+                    &changes,
+                    validate_only,
+                )
+                .await
             }
-            Self::SetQuota(entity, key, value) => {
+            Self::SetQuota {
+                entity,
+                key,
+                new: value,
+                ..
+            } => {
                 let change = OpData {
                     key: key.into(),
                     value: value.unwrap_or_default(),
@@ -164,6 +210,22 @@ impl Change {
 }
 
 impl NewTopic {
+    fn summary(&self) -> String {
+        let partitions = self.partitions.map(|it| format!("partitions: {it}"));
+        let replicas = self.replicas.map(|it| format!("replicas: {it}"));
+        let configs = self
+            .configs
+            .iter()
+            .map(|(key, value)| format!("{key}: {value}"));
+        match Vec::from_iter(partitions.into_iter().chain(replicas).chain(configs))
+            .join("; ")
+            .as_str()
+        {
+            "" => self.name.clone(),
+            details => format!("{}: {details}", self.name),
+        }
+    }
+
     async fn create(&self, client: &Client, validate_only: bool) -> Result<(), Failure> {
         let configs = self
             .configs

@@ -5,17 +5,20 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_saphyr::Spanned;
 
+use super::scope::Scope;
 use crate::failure::Failure;
 
 /// The topic configs whose values name other topics.
-pub(super) const TOPIC_REFERENCES: [&str; 2] =
-    ["view.source", "produce.errors.deadletterqueue.topic.name"];
+pub(super) const TOPIC_REFERENCES: [&str; 2] = ["view.source", DEAD_LETTER_TOPIC];
+pub(super) const DEAD_LETTER_TOPIC: &str = "produce.errors.deadletterqueue.topic.name";
 
 type Section<T> = Option<Vec<Spanned<T>>>;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct File {
+    #[serde(default)]
+    pub(super) scope: Scope,
     pub(super) topics: Section<Topic>,
     pub(super) users: Section<User>,
     pub(super) acls: Section<AclEntry>,

@@ -5,6 +5,7 @@ mod change;
 mod file;
 mod in_use;
 mod plan;
+mod scope;
 mod state;
 
 use std::io::Read;
@@ -27,13 +28,13 @@ pub(crate) struct ApplyArgs {
     /// Print the cluster's present state in the form of that file
     #[arg(long, conflicts_with_all = ["file", "prune", "dry_run"])]
     export: bool,
-    /// Also delete what the file does not list, for these kinds, separated by commas
+    /// Also delete what is in the file's scope but not in its lists, for these kinds, separated by commas
     #[arg(long, value_name = "KINDS", value_delimiter = ',')]
     prune: Vec<Kind>,
     /// Only validate the file and show the plan
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation
+    /// Do not ask for confirmation; without a terminal, a plan that deletes something needs it
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -58,8 +59,10 @@ pub(crate) async fn execute(session: &mut Session, args: ApplyArgs) -> Result<()
     };
     let unchanged = |failure: Failure| failure.why("nothing was changed");
     let file = read(path).map_err(|cause| unchanged(Failure::new(format!("{path}: {cause}"))))?;
+    scope::check(&file, &args.prune).map_err(unchanged)?;
     let mut state = State::read(&session.client, Some(&file)).await?;
     if args.prune.contains(&Kind::Topics) {
+        scope::forget_other_topics(&file, &mut state);
         in_use::spare_topics(session, &file, &mut state).await?;
     }
     if args.prune.contains(&Kind::Users) {
@@ -79,7 +82,12 @@ pub(crate) async fn execute(session: &mut Session, args: ApplyArgs) -> Result<()
         return Ok(());
     }
 
-    session.out.confirm(args.yes, "Make these changes?")?;
+    let prompt = "Make these changes?";
+    if steps.iter().any(Step::deletes) {
+        session.out.confirm(args.yes, prompt)?;
+    } else {
+        session.out.ask(args.yes, prompt)?;
+    }
     for (done, step) in steps.iter().enumerate() {
         let progress = format!("the first {done} steps are done, and the command can be repeated");
         step.run(session, false)

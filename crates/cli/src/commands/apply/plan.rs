@@ -5,13 +5,14 @@ use std::str::FromStr;
 
 use serde_saphyr::Spanned;
 use thalweg_client::providers;
+use thalweg_metadata::config::topic_keys;
 use thalweg_model::acl::Permission;
 
 use super::Kind;
 use super::acls::Acl;
-use super::change::{Change, NewTopic, Step};
-use super::file::{File, TOPIC_REFERENCES, Topic, invalid};
-use super::state::{State, is_managed};
+use super::change::{Change, ConfigChange, NewTopic, Step};
+use super::file::{DEAD_LETTER_TOPIC, File, TOPIC_REFERENCES, Topic, invalid};
+use super::state::{State, is_managed, is_throttle};
 use crate::commands::quantity::in_unit_of;
 use crate::commands::quota::{self, EntityArgs};
 use crate::failure::Failure;
@@ -30,19 +31,6 @@ pub(super) fn plan(
     prune: &[Kind],
     out: &mut Output,
 ) -> Result<Vec<Step>, Failure> {
-    for (kind, section, is_listed) in [
-        (Kind::Topics, "topics", file.topics.is_some()),
-        (Kind::Users, "users", file.users.is_some()),
-        (Kind::Acls, "acls", file.acls.is_some()),
-        (Kind::Quotas, "quotas", file.quotas.is_some()),
-    ] {
-        if prune.contains(&kind) && !is_listed {
-            return Err(
-                Failure::new(format!("the file has no {section} to compare with"))
-                    .fix(format!("to delete all of them, write `{section}: []`")),
-            );
-        }
-    }
     let mut planner = Planner {
         file,
         state,
@@ -53,16 +41,17 @@ pub(super) fn plan(
     planner.users()?;
     planner.quotas()?;
     planner.acls()?;
-    // Deletions come last, and no principal has more rights in between than before or after.
+    // What names a new topic follows all ordinary topics. Deletions come last, and no principal has
+    // more rights in between than before or after.
     planner.steps.sort_by_key(|step| match &step.change {
         Change::CreateTopic(_) | Change::SetConfigs(..) if step.awaits_topic => 1,
         Change::CreateAcl(acl) if acl.permission == Permission::Allow => 1,
         Change::CreateTopic(_)
-        | Change::AddPartitions(..)
+        | Change::AddPartitions { .. }
         | Change::SetConfigs(..)
         | Change::SetPassword(..)
         | Change::CreateAcl(_)
-        | Change::SetQuota(..) => 0,
+        | Change::SetQuota { .. } => 0,
         Change::DeleteTopics(_) | Change::DeleteUser(_) => 2,
         Change::DeleteAcl(acl) => 3 + u8::from(acl.permission == Permission::Deny),
     });
@@ -82,6 +71,14 @@ fn count<T: FromStr + PartialOrd + Default>(
         number.ok_or_else(|| invalid(text, "expected a whole number above 0"))
     };
     text.map(parse).transpose()
+}
+
+/// Whether two values of a topic config mean the same, as `0` and `0.0` do.
+fn is_same(key: &str, one: &str, other: &str) -> bool {
+    one == other
+        || topic_keys()
+            .get(key)
+            .is_some_and(|it| it.normal_form(one) == it.normal_form(other))
 }
 
 impl Planner<'_> {
@@ -140,13 +137,29 @@ impl Planner<'_> {
             )
         });
         let Some(present) = self.state.topics.get(&name) else {
+            // Dead-letter topics can form a chain or a circle, so a new one is named in a later step.
+            let is_deferred =
+                |(key, _): &(String, String)| awaits_topic && key == DEAD_LETTER_TOPIC;
+            let (deferred, configs): (Vec<_>, _) = configs.partition(is_deferred);
             let topic = NewTopic {
-                name,
+                name: name.clone(),
                 partitions,
                 replicas,
-                configs: configs.collect(),
+                configs,
             };
-            self.add(entry, Change::CreateTopic(topic), awaits_topic);
+            self.add(
+                entry,
+                Change::CreateTopic(topic),
+                awaits_topic && deferred.is_empty(),
+            );
+            for (key, value) in deferred {
+                let change = ConfigChange {
+                    key,
+                    old: None,
+                    new: Some(value),
+                };
+                self.add(entry, Change::SetConfigs(name.clone(), vec![change]), true);
+            }
             return Ok(());
         };
 
@@ -159,16 +172,31 @@ impl Planner<'_> {
         // The broker refuses fewer partitions when the step is validated.
         if let Some(count) = partitions.filter(|&it| usize::try_from(it) != Ok(present.partitions))
         {
-            self.add(entry, Change::AddPartitions(name.clone(), count), false);
+            let change = Change::AddPartitions {
+                topic: name.clone(),
+                old: present.partitions,
+                new: count,
+            };
+            self.add(entry, change, false);
         }
-        let changed = configs.filter(|(key, value)| present.configs.get(key) != Some(value));
-        let mut changes = Vec::from_iter(changed.map(|(key, value)| (key, Some(value))));
+        let change = |key: String, new| {
+            let inherited = || Some(format!("{} (default)", present.inherited.get(&key)?));
+            let old = present.configs.get(&key).cloned().or_else(inherited);
+            ConfigChange { key, old, new }
+        };
+        let changed = configs.filter(|(key, value)| {
+            !present
+                .configs
+                .get(key)
+                .is_some_and(|it| is_same(key, it, value))
+        });
+        let mut changes = Vec::from_iter(changed.map(|(key, value)| change(key, Some(value))));
         if self.prune.contains(&Kind::Configs) {
             let others = present
                 .configs
                 .keys()
-                .filter(|key| !wanted.configs.contains_key(*key));
-            changes.extend(others.map(|key| (key.clone(), None)));
+                .filter(|key| !wanted.configs.contains_key(*key) && !is_throttle(key));
+            changes.extend(others.map(|key| change(key.clone(), None)));
         }
         if !changes.is_empty() {
             self.add(entry, Change::SetConfigs(name, changes), awaits_topic);
@@ -194,14 +222,13 @@ impl Planner<'_> {
                 ));
             }
         }
-        self.prune(
-            Kind::Users,
-            self.state
-                .users
-                .difference(&listed)
-                .cloned()
-                .map(Change::DeleteUser),
-        );
+        let owned = self.file.scope.of(Kind::Users);
+        let others = self
+            .state
+            .users
+            .difference(&listed)
+            .filter(|it| owned.has(it));
+        self.prune(Kind::Users, others.cloned().map(Change::DeleteUser));
         Ok(())
     }
 
@@ -213,11 +240,14 @@ impl Planner<'_> {
             let present = present.ok_or_else(|| invalid(entry, "the cluster has no authorizer"))?;
             for acl in acls {
                 if listed.insert(acl.clone()) && !present.contains(&acl) {
+                    acl.check_can_match().map_err(|flaw| invalid(entry, flaw))?;
                     self.add(entry, Change::CreateAcl(acl), false);
                 }
             }
         }
         let others = self.state.acls.iter().flat_map(|it| it.difference(&listed));
+        let owned = self.file.scope.of(Kind::Acls);
+        let others = others.filter(|it| owned.has(it.user()));
         self.prune(Kind::Acls, others.cloned().map(Change::DeleteAcl));
         Ok(())
     }
@@ -239,15 +269,34 @@ impl Planner<'_> {
                 if !listed.insert(id.clone()) {
                     return Err(invalid(entry, "this quota is listed twice"));
                 }
-                if present.get(&id) != Some(&value) {
-                    self.add(entry, Change::SetQuota(id.0, id.1, Some(value)), false);
+                let old = present.get(&id).copied();
+                if old != Some(value) {
+                    let ((entity, key), new) = (id, Some(value));
+                    self.add(
+                        entry,
+                        Change::SetQuota {
+                            entity,
+                            key,
+                            old,
+                            new,
+                        },
+                        false,
+                    );
                 }
             }
         }
-        let others = present.keys().filter(|id| !listed.contains(id)).cloned();
+        let owned = self.file.scope.of(Kind::Quotas);
+        let others = present
+            .iter()
+            .filter(|(id, _)| !listed.contains(id) && owned.has_entity(&id.0));
         self.prune(
             Kind::Quotas,
-            others.map(|(entity, key)| Change::SetQuota(entity, key, None)),
+            others.map(|((entity, key), old)| Change::SetQuota {
+                entity: entity.clone(),
+                key: key.clone(),
+                old: Some(*old),
+                new: None,
+            }),
         );
         Ok(())
     }

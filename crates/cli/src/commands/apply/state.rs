@@ -25,6 +25,13 @@ pub(super) struct Topic {
     pub(super) replicas: usize,
     /// The configs that the topic sets itself.
     pub(super) configs: BTreeMap<String, String>,
+    /// The values of its other configs.
+    pub(super) inherited: BTreeMap<String, String>,
+}
+
+/// A reassignment sets such a config, and removes it when it ends.
+pub(super) fn is_throttle(config: &str) -> bool {
+    config.ends_with(".replication.throttled.replicas")
 }
 
 /// The brokers, the registry and the workers manage the topics with such names.
@@ -39,16 +46,20 @@ impl State {
         let listed = file
             .map(|file| BTreeSet::from_iter(file.topics.iter().flatten().map(|it| &it.value.name)));
         for topic in client.all_topics().await? {
-            let mut configs = BTreeMap::new();
+            let (mut configs, mut inherited) = (BTreeMap::new(), BTreeMap::new());
             if listed
                 .as_ref()
                 .map_or_else(|| !is_managed(&topic.name), |it| it.contains(&topic.name))
             {
-                let all = settings::read(client, Kind::Topic, &topic.name, &[]).await?;
-                let own = all.iter().filter(|it| it.source() == "topic");
-                configs.extend(
-                    own.filter_map(|it| Some((it.name().to_owned(), it.value()?.to_owned()))),
-                );
+                for config in settings::read(client, Kind::Topic, &topic.name, &[]).await? {
+                    let is_own = config.source() == "topic";
+                    let entry = config
+                        .value()
+                        .map(|it| (config.name().to_owned(), it.to_owned()));
+                    let entry = entry.filter(|(name, _)| file.is_some() || !is_throttle(name));
+                    let values = if is_own { &mut configs } else { &mut inherited };
+                    values.extend(entry);
+                }
             }
             // A partition that is being moved has more replicas.
             let replicas = topic.partitions.iter().map(|it| it.replicas.len()).min();
@@ -56,6 +67,7 @@ impl State {
                 partitions: topic.partitions.len(),
                 replicas: replicas.unwrap_or(0),
                 configs,
+                inherited,
             };
             state.topics.insert(topic.name, found);
         }

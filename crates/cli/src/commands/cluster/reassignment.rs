@@ -324,7 +324,7 @@ fn confirm(
     }
 
     if let Some(prompt) = prompt.filter(|_| !options.dry_run) {
-        session.out.confirm(options.yes, &prompt)?;
+        session.out.ask(options.yes, &prompt)?;
     }
     Ok(!options.dry_run)
 }

@@ -47,6 +47,7 @@ Examples:
   thalweg consume greetings --group readers -n 100
   thalweg consume orders --from-beginning --decode
   thalweg consume orders refunds --smartmodule filter-json -e field=country -e equals=DE")]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct ConsumeArgs {
     /// Topic names; with several, each line of text starts with the topic and a tab
     #[arg(required = true, value_name = "TOPIC", value_delimiter = ',')]
@@ -83,9 +84,12 @@ pub(crate) struct ConsumeArgs {
         conflicts_with = "group"
     )]
     partition: Vec<i32>,
-    /// Use isolation level read_committed: omit records of aborted and open transactions
+    /// Omit the records of aborted and open transactions, which is the default
     #[arg(long)]
     committed: bool,
+    /// Use isolation level read_uncommitted: also print the records of aborted and open transactions
+    #[arg(long, conflicts_with = "committed")]
+    uncommitted: bool,
     /// Keep waiting for new records at the end offset
     #[arg(long)]
     follow: bool,
@@ -144,7 +148,7 @@ pub(crate) async fn execute(session: &mut Session, mut args: ConsumeArgs) -> Res
                 topics: &args.topics,
                 group,
                 from_beginning: args.from_beginning,
-                committed: args.committed,
+                committed: args.committed || !args.uncommitted,
             };
             in_group::run(session, options, &mut printer).await?;
         }
@@ -162,7 +166,7 @@ pub(crate) async fn execute(session: &mut Session, mut args: ConsumeArgs) -> Res
                 partitions: &args.partition,
                 start: start.unwrap_or(StartAt::End),
                 until: args.until,
-                committed: args.committed,
+                committed: args.committed || !args.uncommitted,
                 follow: args.follow || start.is_none(),
             };
             standalone::run(session, options, &mut printer).await?;

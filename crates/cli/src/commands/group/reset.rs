@@ -156,7 +156,7 @@ pub(crate) async fn execute(session: &mut Session, args: &ResetArgs) -> Result<(
         if let Some(similar) = &similar {
             let prompt =
                 format!("Group '{group}' does not exist, but '{similar}' does. Create '{group}'?");
-            session.out.confirm(args.yes, &prompt)?;
+            session.out.ask(args.yes, &prompt)?;
         }
         if is_share_group {
             shares::alter_offsets(client, group, &after).await?;

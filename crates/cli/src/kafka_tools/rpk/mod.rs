@@ -73,6 +73,10 @@ async fn execute(words: &[String]) -> Result<(), Failure> {
     };
 
     let mut session = Session::open(&target, request_timeout, module_trial::no_modules)?;
+    // These are the commands before which rpk asks.
+    session.out.never_asks = !path
+        .windows(2)
+        .any(|it| matches!(it, ["acl", "delete"] | ["topic", "trim" | "trim-prefix"]));
     // A command for the registry may be given no broker.
     if path.first() != Some(&"registry") || !connection.names_registry() {
         let connected = await_broker(&session.client, &mut session.out).await;

@@ -101,11 +101,7 @@ pub(super) fn consume(options: &Options) -> Result<Vec<String>, Failure> {
             .map(|value| format!("--count={value}")),
     );
     words.extend(get("partitions", "p").map(|value| format!("--partition={value}")));
-    words.extend(
-        options
-            .has("read-committed")
-            .then(|| "--committed".to_owned()),
-    );
+    words.extend((!options.has("read-committed")).then(|| "--uncommitted".to_owned()));
     if options.has("use-schema-registry") {
         let parts = options.get("use-schema-registry").unwrap_or("value");
         words.push(format!("--decode={parts}"));
