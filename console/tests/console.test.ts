@@ -369,6 +369,8 @@ test("a new user sees only what an ACL allows", async () => {
   await row("alice").getByRole("link").click();
   for (const name of [MARKUP, "events"]) {
     await click("Create ACL");
+    // No topic can have such a name.
+    if (name === MARKUP) await page.getByRole("dialog").getByLabel("Resource type").selectOption("GROUP");
     await submit("Create", { Principal: "User:alice", "Resource name": name });
     await row(name).waitFor();
   }
