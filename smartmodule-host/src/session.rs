@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::chain::{Chain, LookBack, Step};
-use crate::fault::Fault;
+use crate::fault::{Cause, Fault};
 use crate::guest::InstanceSpec;
 use crate::host_state::{HostState, StateError};
 use crate::inspect::Kind;
@@ -77,6 +77,8 @@ pub struct Session {
     is_restored: bool,
     /// See [`Self::repeatable`].
     is_repeatable: bool,
+    /// See [`Self::set_discreet`].
+    is_discreet: bool,
     /// A reusable buffer for guest input.
     input: Vec<u8>,
     schemas: SchemaReader,
@@ -98,6 +100,7 @@ impl Session {
             is_looking_back: false,
             is_restored: false,
             is_repeatable: false,
+            is_discreet: false,
             input: Vec::new(),
             schemas: SchemaReader::default(),
             tally: Tally::default(),
@@ -114,9 +117,29 @@ impl Session {
         }
     }
 
+    /// Its chain.
+    #[must_use]
+    pub fn chain(&self) -> &Chain {
+        &self.chain
+    }
+
     /// Sets where the next runs find the schemas of their records.
     pub fn set_schemas(&mut self, source: Option<Arc<dyn SchemaSource>>) {
         self.schemas = SchemaReader::new(source);
+    }
+
+    /// Makes it a part of a longer chain that hides fields, so that no refusal quotes a record.
+    pub fn set_discreet(&mut self) {
+        self.is_discreet = true;
+    }
+
+    /// Takes out of a record what the whole chain would hide, without running it. The value is empty
+    /// if that cannot be told.
+    ///
+    /// # Errors
+    /// The registry is unavailable.
+    pub fn conceal(&mut self, item: &mut Item<'_>) -> Result<(), Cause> {
+        conceal(&self.chain.steps, &mut self.schemas, item).map(drop)
     }
 
     /// Returns the counts of the runs since the last call.
@@ -390,7 +413,7 @@ impl Session {
                 is_repeatable: self.is_repeatable,
                 emitted: Vec::with_capacity(items.len()),
                 refused: refusals,
-                hides: hides(&self.chain.steps[at..]),
+                hides: self.is_discreet || hides(&self.chain.steps[at..]),
             };
             match step {
                 Step::Native(native) => {
@@ -420,6 +443,9 @@ impl Session {
             }
             for (refused, record) in &mut refusals[before..] {
                 let concealed = conceal(&self.chain.steps[at..], &mut self.schemas, record);
+                if self.is_discreet {
+                    refused.text.clone_from(&refused.discreet_text);
+                }
                 refused.is_withheld = !concealed.map_err(|cause| Fault {
                     module: refused.step.clone(),
                     index: None,

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use super::mask::Mask;
 use super::{Native, Operation, keep};
-use crate::chain::Step;
+use crate::chain::{Chain, Step};
 use crate::fault::Cause;
 use crate::inspect::Kind;
 use crate::item::Item;
@@ -64,6 +64,16 @@ fn effects(steps: &[Step]) -> Vec<Effect> {
 /// Whether the first of these steps sees something that may not be in the chain's result.
 pub(crate) fn hides(steps: &[Step]) -> bool {
     !effects(steps).is_empty()
+}
+
+impl Chain {
+    /// Whether a step masks or removes fields that it names, or keeps only such fields.
+    #[must_use]
+    pub fn hides_fields(&self) -> bool {
+        self.steps
+            .iter()
+            .any(|it| it.effect() == Effect::HidesFields)
+    }
 }
 
 /// Conceals a record that the first of these steps has rejected. Returns whether it keeps a value.

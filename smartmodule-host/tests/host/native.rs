@@ -406,3 +406,25 @@ fn a_dead_letter_lacks_what_a_later_step_would_hide() {
         assert_eq!(output.refused[0].is_withheld, expected.is_empty());
     }
 }
+
+#[test]
+fn a_record_is_concealed_for_a_whole_chain_without_running_it() {
+    let mask = || native("mask-json", &[("field", "card")]);
+    for (steps, expected) in [
+        (
+            vec![native("filter-key", &[("exists", "true")]), mask()],
+            r#"{"card":"***"}"#,
+        ),
+        (vec![native("xml-json", &[]), mask()], ""),
+    ] {
+        let (mut session, mut item) = (session(steps), items(&[r#"{"card":"4111"}"#]).remove(0));
+        assert!(session.chain().hides_fields());
+        session.conceal(&mut item).unwrap();
+        assert_eq!(item.value.as_deref(), Some(expected.as_bytes()));
+    }
+    assert!(
+        !session(vec![native("jq", &[("filter", "{id}")])])
+            .chain()
+            .hides_fields()
+    );
+}

@@ -177,7 +177,7 @@ pub(super) fn groups(day: u64) -> usize {
 
 pub(super) fn check(nodes: &[Broker], sasl: u16, day: u64) {
     for (args, expected) in [
-        ("ledger", "aborted\ncommitted\n"),
+        ("ledger --uncommitted", "aborted\ncommitted\n"),
         ("ledger --committed", "committed\n"),
         ("filtered", "EU 0\nEU 2\n"),
     ] {

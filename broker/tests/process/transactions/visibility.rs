@@ -54,7 +54,9 @@ fn cli_omits_aborted_and_open_transactions() {
     }
 
     let read = ["consume", "t", "-p", "0", "--from-beginning"];
-    assert_eq!(run_ok(&broker, &read, b""), "a\nb\nc\nd\n");
+    assert_eq!(run_ok(&broker, &read, b""), "a\nc\n");
+    let all = [&read[..], &["--uncommitted"]].concat();
+    assert_eq!(run_ok(&broker, &all, b""), "a\nb\nc\nd\n");
     let committed = [&read[..], &["--committed"]].concat();
     assert_eq!(run_ok(&broker, &committed, b""), "a\nc\n");
 }

@@ -42,6 +42,8 @@ enum Step {
 pub(super) struct Chain {
     /// The transforms, each with its name.
     steps: Vec<(String, Step)>,
+    /// All transforms as one chain, if one of them hides fields. It only conceals bad records.
+    whole: Option<Session>,
     /// Only a sink without transforms has one.
     pub(super) conversion: Option<Conversion>,
 }
@@ -78,6 +80,15 @@ fn item(index: u32, record: &Record) -> Item<'_> {
         key: record.key.as_deref().map(Cow::Borrowed),
         value: record.value.as_deref().map(Cow::Borrowed),
         headers: None,
+    }
+}
+
+fn item_with_headers<'a>(record: &'a Record, buffer: &'a mut Vec<u8>) -> Item<'a> {
+    let headers = record.headers.iter();
+    let headers = headers.map(|(name, value)| (&name[..], value.as_deref()));
+    Item {
+        headers: Some(Headers::encode(headers, buffer)),
+        ..item(0, record)
     }
 }
 
@@ -168,14 +179,7 @@ fn run_hosted(
     out: &mut Vec<Record>,
 ) -> Result<Result<(), String>> {
     let mut buffer = Vec::new();
-    let headers = record
-        .headers
-        .iter()
-        .map(|(name, value)| (&name[..], value.as_deref()));
-    let input = Item {
-        headers: Some(Headers::encode(headers, &mut buffer)),
-        ..item(0, record)
-    };
+    let input = item_with_headers(record, &mut buffer);
     let done = session.run(vec![input], OnRefusal::LeaveOut);
     let mut done = done.map_err(|fault| fault.to_string())?;
     if let Some(refused) = done.refused.pop() {
@@ -250,7 +254,7 @@ impl Chain {
         ) = (runtime.context, &runtime.claim);
         let registry = registry::of_process(&runtime.environment.cluster, None);
         let schemas: Arc<dyn SchemaSource> = Arc::new(StepSchemas::new(registry));
-        let mut steps = Vec::new();
+        let (mut steps, mut whole) = (Vec::new(), host::Chain::default());
         for spec in &runtime.file.transforms {
             let name = format!("transform {}", spec.uses);
             let module = if is_file(spec) {
@@ -268,12 +272,52 @@ impl Chain {
                     .look_back(&items)
                     .map_err(|fault| fault.to_string())?;
             }
+            match &step {
+                Step::Hosted(session) | Step::Regex(_, session) => {
+                    whole.steps.extend_from_slice(&session.chain().steps);
+                }
+                // What such a step hides does not depend on its parameters.
+                Step::BuiltIn(_) => {
+                    let native = Native::new(&spec.uses, &host::Parameters::new());
+                    whole
+                        .steps
+                        .extend(native.ok().flatten().map(host::Step::Native));
+                }
+            }
             steps.push((name, step));
         }
+
+        let whole = whole.hides_fields().then(|| {
+            for (_, step) in &mut steps {
+                if let Step::Hosted(session) | Step::Regex(_, session) = step {
+                    session.set_discreet();
+                }
+            }
+            let mut session = Session::new(&Arc::new(whole));
+            session.set_schemas(Some(Arc::clone(&schemas)));
+            session
+        });
         Ok(Self {
             steps,
+            whole,
             conversion: None,
         })
+    }
+
+    /// Takes out of a source's bad record what the transforms would have hidden.
+    pub(super) fn conceal(&mut self, record: &mut Record) -> Result<()> {
+        let Some(whole) = &mut self.whole else {
+            return Ok(());
+        };
+        let mut buffer = Vec::new();
+        let mut concealed = item_with_headers(record, &mut buffer);
+        whole
+            .conceal(&mut concealed)
+            .map_err(|cause| format!("a transform {cause}"))?;
+        let key = concealed.key.map(Cow::into_owned);
+        let value = concealed.value.map(Cow::into_owned);
+        (record.key, record.value) = (key, value);
+        Ok(())
     }
 }
 
@@ -294,7 +338,10 @@ impl Transforms for Chain {
                 let applied = step.apply(record, &mut next)?;
                 let outputs = applied.is_ok().then(|| next.len() - before);
                 count(index, outputs, started.elapsed());
-                if let Err(cause) = applied {
+                if let Err(mut cause) = applied {
+                    if self.whole.is_some() && matches!(step, Step::BuiltIn(_)) {
+                        "it rejected the record".clone_into(&mut cause);
+                    }
                     return Ok(Err(format!("{name}: {cause}")));
                 }
             }

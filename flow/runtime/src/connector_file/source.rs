@@ -285,6 +285,9 @@ impl Pump<'_, '_> {
                     Err(cause) => chunk.bad.push((record, cause)),
                 }
             }
+            for (record, _) in &mut chunk.bad {
+                self.chain.conceal(record)?;
+            }
             if let Some((record, cause)) = chunk.bad.first().filter(|_| self.stops_at_bad_record) {
                 let origin = match self.source.describe(record) {
                     Some(subject) => format!("{subject}, in {}", chunk.origin),

@@ -185,7 +185,7 @@ pub(super) enum Command {
         /// Keep the state, so that a job of this name can resume.
         #[arg(long)]
         keep_state: bool,
-        /// Do not ask on a terminal.
+        /// Do not ask for confirmation. Deleting the state without a terminal needs it.
         #[arg(short, long)]
         yes: bool,
     },

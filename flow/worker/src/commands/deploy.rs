@@ -164,7 +164,13 @@ pub(super) async fn delete(
     {
         return Err(not_deployed(name));
     }
-    if !keep_state && !is_confirmed && std::io::stdin().is_terminal() {
+    if !keep_state && !is_confirmed {
+        if !std::io::stdin().is_terminal() {
+            let refusal = format!(
+                "job '{name}' and its state were not deleted, because there is no terminal to confirm it on; pass --yes"
+            );
+            return Err(refusal.into());
+        }
         eprint!("Delete job '{name}' and its state? [y/N] ");
         let reply = std::io::stdin()
             .lines()

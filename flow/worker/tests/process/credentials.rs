@@ -217,7 +217,7 @@ fn jobs_use_only_the_allowed_directories_and_never_the_workers_credentials() {
         b"A=1\n"
     );
 
-    fleet.flow("delete job1").succeeds();
+    fleet.flow("delete job1 --yes").succeeds();
     worker.stops();
     let _worker = start("--allow-directory other");
     fleet.shows("job0", "finished");

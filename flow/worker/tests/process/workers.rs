@@ -139,6 +139,7 @@ fn deployments_are_kept_apart_and_keep_their_time_zone() {
     };
     broker.send(batches("_flow-jobs", 0, [damaged]));
     assert!(flow("list").succeeds().contains("job  pending"));
+    flow("delete other").fails_with("pass --yes");
     flow("delete other --yes").succeeds();
     flow("delete other --yes").fails_with("not deployed");
 }

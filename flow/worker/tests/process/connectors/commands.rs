@@ -232,6 +232,24 @@ transforms:
 }
 
 #[test]
+fn a_dead_letter_lacks_what_a_later_transform_hides() {
+    let rig = Rig::new();
+    let lines = [
+        r#"{"n":1,"card":"secret"}"#,
+        r#"{"n":"x","card":"secret"}"#,
+        "secret",
+    ];
+    let lines = lines.map(|it| format!("{}\n", serde_json::json!({"value": it})));
+    rig.workspace.write("lines", lines.concat());
+    let file = "program: {command: [sh, -c, 'read start; cat lines']}
+transforms: [{uses: jq, with: {filter: '.n += 1'}}, {uses: mask-json, with: {field: card}}]";
+    rig.file("masked", ["program-source", "cards"], DEAD_LETTERS, file);
+    rig.spawn("masked").succeeds();
+    assert_eq!(rig.broker.values("cards"), [r#"{"n":2,"card":"***"}"#]);
+    assert_eq!(rig.broker.values("dead"), [r#"{"n":"x","card":"***"}"#, ""]);
+}
+
+#[test]
 fn a_program_and_its_children_end_when_the_worker_is_killed() {
     let rig = Rig::new();
     let script =

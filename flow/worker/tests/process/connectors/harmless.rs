@@ -105,7 +105,7 @@ fn deleting_a_source_drops_its_slot_and_only_its_own_publication() {
         // This command lacks the secret, so it has to ask the worker.
         let printed = rig
             .workspace
-            .flow(&format!("delete shop -b {}", rig.broker.address))
+            .flow(&format!("delete shop -b {} --yes", rig.broker.address))
             .succeeds();
         assert_eq!(printed, "job 'shop' deleted\n");
         assert_eq!(server.sql(OWN), "0|1");

@@ -69,7 +69,7 @@ fn a_replaced_view_rebuilds_the_views_on_top_and_cascade_drops_them() {
         .psql("DROP TABLE payments CASCADE")
         .fails_with("job 'copy' uses topic 'twice'");
     cluster.has("twice", "1255.000|4\n");
-    cluster.flow("delete copy").succeeds();
+    cluster.flow("delete copy --yes").succeeds();
     cluster.psql("DROP TABLE payments CASCADE").succeeds();
     for topic in ["payments", "net", "total", "twice"] {
         assert!(!cluster.has_topic(topic), "{topic}");

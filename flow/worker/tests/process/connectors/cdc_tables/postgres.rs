@@ -179,7 +179,9 @@ fn delete_and_its_advice_drop_only_the_slot_of_the_job_in_its_own_pool() {
                 .succeeds();
         }
 
-        let printed = rig.flow(&format!("delete {job} --pool {pool}")).succeeds();
+        let printed = rig
+            .flow(&format!("delete {job} --pool {pool} --yes"))
+            .succeeds();
         let advice = printed.split_once("until you run: ");
         assert_eq!(advice.is_none(), is_deployed, "{printed}");
         if let Some((_, advice)) = advice {

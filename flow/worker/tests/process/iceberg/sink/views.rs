@@ -65,7 +65,7 @@ fn a_table_equals_its_view_through_a_replacement_and_a_wider_type() {
     );
 
     for name in ["keyed", "appended"] {
-        rig.flow(&format!("delete {name}")).succeeds();
+        rig.flow(&format!("delete {name} --yes")).succeeds();
     }
     shop.sql(
         "CREATE OR REPLACE MATERIALIZED VIEW revenue AS SELECT id % 2 AS odd, sum(cents * 0.125) AS cents FROM sales GROUP BY 1;
