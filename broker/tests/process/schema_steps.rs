@@ -267,7 +267,7 @@ fn a_hidden_field_stays_hidden_through_a_rename() {
     ] {
         for (name, steps, passes) in [
             ("mask", "mask-json(field: card)", is_followed),
-            ("jq", r#"jq(filter: '.card = ""')"#, false),
+            ("jq", r#"jq(filter: '.card |= ""')"#, false),
             ("keep", "keep-json(fields: n)", true),
         ] {
             let topic = format!("{format}-{name}");

@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn tables_are_complete_and_defaults_are_valid() {
-        assert_eq!(topic_keys().iter().count(), 49);
+        assert_eq!(topic_keys().iter().count(), 50);
         assert_eq!(broker_keys().iter().count(), 384);
         assert_eq!(group_keys().iter().count(), 27);
         assert_eq!(client_metrics_keys().iter().count(), 3);
