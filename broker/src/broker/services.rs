@@ -75,8 +75,8 @@ impl Services {
             .context("cannot start the I/O threads; check the limits on memory and processes")?;
         let cluster = Cluster::new(&env, &peers, &partitions);
         let coordinators = Coordinators::new(&env, &peers, &partitions, &cluster);
-        let tiered =
-            Tiered::new(&env, &peers, &partitions, &cluster).map_err(anyhow::Error::msg)?;
+        let tiered = Tiered::new(&env, data.id, &peers, &partitions, &cluster)
+            .map_err(anyhow::Error::msg)?;
         let transforms = Transforms::new(&env, &peers, &partitions, &cluster);
 
         let reader = Reader::new(&env, &partitions, &cluster, &tiered, &transforms);

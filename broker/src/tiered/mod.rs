@@ -8,6 +8,7 @@
 
 mod bucket;
 mod cache;
+mod claim;
 mod digest;
 mod error_log;
 mod index;
@@ -39,6 +40,7 @@ use tokio::task::JoinHandle;
 use self::bucket::{Bucket, BucketError};
 pub(crate) use self::bucket::{check_data_supported, check_settings_supported};
 use self::cache::{Cache, Key};
+use self::claim::Claim;
 use self::error_log::ErrorLog;
 use self::ownership::Ownership;
 pub(crate) use self::read::TierReadRequest;
@@ -74,6 +76,10 @@ pub(crate) enum TierError {
         "this data directory is a copy and only reads the bucket. If the original will never run on this bucket and prefix again, delete {0} to make this node the owner (docs/reference/tiered-storage.md)"
     )]
     NotOwner(String),
+    #[error(
+        "this node only reads the bucket until it has put a claim there, which shows that it is no snapshot"
+    )]
+    Unclaimed,
     #[error("this node only reads the bucket until it can read or create {0}")]
     Marker(String),
     #[error(
@@ -119,6 +125,7 @@ impl TierError {
             | Self::Damaged { .. }
             | Self::BucketAhead(_)
             | Self::NotOwner(_)
+            | Self::Unclaimed
             | Self::Marker(_)
             | Self::OtherBucket(..)
             | Self::NotRecorded
@@ -139,6 +146,7 @@ pub(crate) struct Tiered {
 
     bucket: Option<Arc<Bucket>>,
     ownership: Ownership,
+    claim: Option<Claim>,
     upload_threads: Threads,
     download_threads: Threads,
     cache: RefCell<Cache>,
@@ -153,6 +161,7 @@ pub(crate) struct Tiered {
     upload_errors: ErrorLog,
     download_errors: ErrorLog,
     deletion_errors: ErrorLog,
+    claim_errors: ErrorLog,
     /// The topics that have yet to be recorded, and that no local replica may show.
     unrecorded: RefCell<Vec<UnrecordedTopic>>,
     /// Notified when there are objects to delete.
@@ -195,15 +204,17 @@ impl Tiered {
     /// The configured certificates cannot be read.
     pub(crate) fn new(
         env: &Environment,
+        directory: Uuid,
         peers: &Rc<Peers>,
         partitions: &Rc<Partitions>,
         cluster: &Rc<Cluster>,
     ) -> Result<Rc<Self>, String> {
         let (settings, data) = (env.config.tiered(), env.config.data());
-        let bucket = settings.map(Bucket::new).transpose()?;
+        let bucket = settings.map(Bucket::new).transpose()?.map(Arc::new);
         let ownership = Ownership::new(data);
         // The marker has to exist before the first backup, which may precede the first upload.
         if bucket.is_some()
+            && !ownership.needs_claim()
             && let Err(error) = ownership.require()
         {
             tracing::warn!("{error}");
@@ -215,7 +226,8 @@ impl Tiered {
             partitions: Rc::clone(partitions),
             cluster: Rc::clone(cluster),
 
-            bucket: bucket.map(Arc::new),
+            claim: bucket.clone().map(|bucket| Claim::new(directory, bucket)),
+            bucket,
             ownership,
             upload_threads: Threads::new("tiered-copy", TIER_UPLOADS_AT_ONCE),
             download_threads: Threads::new("tiered-read", TIER_READS_AT_ONCE),
@@ -229,6 +241,7 @@ impl Tiered {
             upload_errors: ErrorLog::new("tiered storage uploads succeed again"),
             download_errors: ErrorLog::new("tiered storage downloads succeed again"),
             deletion_errors: ErrorLog::new("tiered storage deletions succeed again"),
+            claim_errors: ErrorLog::new("this node has claimed the bucket"),
             unrecorded: RefCell::default(),
             removals: tokio::sync::Notify::new(),
             counts: Counts::default(),
@@ -243,6 +256,7 @@ impl Tiered {
         spawn_background(shared_bucket::record_bucket_loop(Rc::clone(self)));
         if self.bucket.is_some() {
             spawn_background(topic_removal::removal_loop(Rc::clone(self)));
+            spawn_background(claim::objection_loop(Rc::clone(self)));
         }
     }
 

@@ -1,14 +1,14 @@
 //! Only the original data directory writes to the bucket. A marker file records its own inode and
-//! birth time, which a copy of it does not share.
+//! birth time, which a copy of it does not share. A volume snapshot does, so a node with a valid
+//! marker also makes a [claim](super::claim).
 
 use std::cell::Cell;
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
 use super::TierError;
+use crate::storage::file_identity::FileIdentity;
 
 const MARKER: &str = "tiered-owner";
 
@@ -28,6 +28,25 @@ impl Ownership {
         }
     }
 
+    /// Whether only a claim is missing.
+    pub(super) fn needs_claim(&self) -> bool {
+        matches!(self.require(), Err(TierError::Unclaimed))
+    }
+
+    /// Records that the claim has survived.
+    pub(super) fn confirm(&self) {
+        self.is_owner.set(true);
+    }
+
+    /// Makes this directory a copy for good, so that it does not take over while its original
+    /// restarts. The error says so.
+    pub(super) fn renounce(&self) -> Result<(), TierError> {
+        let marker = self.data.join(MARKER);
+        let emptied = File::create(&marker).and_then(|file| file.sync_all());
+        emptied.map_err(|error| TierError::Marker(format!("{}: {error}", marker.display())))?;
+        self.require()
+    }
+
     /// Fails in a copy. A directory without a marker becomes the owner: it is new, from an earlier
     /// release, or the operator deleted the marker.
     pub(super) fn require(&self) -> Result<(), TierError> {
@@ -35,48 +54,38 @@ impl Ownership {
             return Ok(());
         }
         let marker = self.data.join(MARKER);
-        let is_owner = match is_original(&marker) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => self.claim().map(|()| true),
-            other => other,
-        };
-        let marker = marker.display().to_string();
-        match is_owner {
-            Ok(true) => {
-                self.is_owner.set(true);
+        let name = marker.display().to_string();
+        let unusable = |error| TierError::Marker(format!("{name}: {error}"));
+        match is_original(&marker) {
+            Ok(true) => Err(TierError::Unclaimed),
+            Ok(false) => Err(TierError::NotOwner(name)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.write_marker().map_err(unusable)?;
+                self.confirm();
                 Ok(())
             }
-            Ok(false) => Err(TierError::NotOwner(marker)),
-            Err(error) => Err(TierError::Marker(format!("{marker}: {error}"))),
+            Err(error) => Err(unusable(error)),
         }
     }
 
-    fn claim(&self) -> io::Result<()> {
+    fn write_marker(&self) -> io::Result<()> {
         let temporary = self.data.join(format!("{MARKER}.part"));
         let mut file = File::create(&temporary)?;
-        let identity = identity(&file.metadata()?);
-        writeln!(file, "{}", identity.join(" "))?;
+        let FileIdentity { inode, birth } = FileIdentity::of(&file)?;
+        let birth = birth.map(|birth| format!(" {birth}")).unwrap_or_default();
+        writeln!(file, "{inode}{birth}")?;
         file.sync_all()?;
         fs::rename(temporary, self.data.join(MARKER))?;
         File::open(&self.data)?.sync_all()
     }
 }
 
-/// The inode, then the birth time where the system reports one. Not the device number: a reboot can
-/// change it.
-fn identity(file: &Metadata) -> Vec<String> {
-    let birth = file.created().ok();
-    let birth = birth.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-    let mut fields = vec![file.ino().to_string()];
-    fields.extend(birth.map(|time| time.as_nanos().to_string()));
-    fields
-}
-
-/// Birth times count only if both are known, so that a change of kernel or container runtime does
-/// not make a copy.
+/// The marker has the inode, and then the birth time if that was known.
 fn is_original(marker: &Path) -> io::Result<bool> {
-    let actual = identity(&fs::metadata(marker)?);
+    let actual = FileIdentity::of(&File::open(marker)?)?;
     let bytes = fs::read(marker)?;
-    let recorded = String::from_utf8_lossy(&bytes);
-    let mut fields = recorded.trim_end().split(' ').zip(actual);
-    Ok(fields.all(|(recorded, actual)| recorded == actual))
+    let text = String::from_utf8_lossy(&bytes);
+    let mut fields = text.split_whitespace().map(|field| field.parse().ok());
+    let (inode, birth) = (fields.next().flatten(), fields.next().flatten());
+    Ok(inode.is_some_and(|inode| actual.is_same(FileIdentity { inode, birth })))
 }

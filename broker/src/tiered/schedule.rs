@@ -19,6 +19,7 @@ pub(crate) async fn upload_loop(tiered: Rc<Tiered>) {
     let mut tasks: BTreeMap<GroupId, JoinHandle<()>> = BTreeMap::new();
     loop {
         sleep(tiered.config.tier_interval()).await;
+        tiered.try_claim().await;
         tasks.retain(|_, task| !task.is_finished());
         if tasks.is_empty() {
             tiered.upload_errors.recovered();

@@ -29,10 +29,11 @@ pub(super) async fn removal_loop(tiered: Rc<Tiered>) {
 impl Tiered {
     /// The deleted topics whose objects this node has to delete, with their folders.
     fn deleted_topics(&self) -> BTreeMap<Uuid, String> {
-        let (image, is_controller) = (self.cluster.image(), self.cluster.is_controller());
+        let image = self.cluster.image();
+        let is_remover = self.cluster.is_controller() && !self.ownership.needs_claim();
         let recorded = image.tiered_topics().iter();
         recorded
-            .filter(|(id, _)| is_controller && image.topic_by_id(**id).is_none())
+            .filter(|(id, _)| is_remover && image.topic_by_id(**id).is_none())
             .map(|(&id, name)| (id, names::topic_folder(name, id)))
             .collect()
     }

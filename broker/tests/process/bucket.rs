@@ -10,6 +10,9 @@ use std::time::Duration;
 use base64ct::{Base64, Encoding};
 use ring::digest::{SHA256, digest};
 
+/// An owner asks for these objects all the time, so the counts of requests leave them out.
+const CLAIMS: &str = "claims/";
+
 /// How the server handles requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Behavior {
@@ -204,7 +207,7 @@ impl Bucket {
         let mut out = stream.try_clone().unwrap();
         let mut stream = BufReader::new(stream);
         while let Some(request) = receive(&mut stream) {
-            self.state().requests += 1;
+            self.state().requests += usize::from(!request.path.contains(CLAIMS));
             while self.state().behavior == Behavior::Hangs {
                 thread::sleep(Duration::from_millis(5));
             }
@@ -309,7 +312,7 @@ impl Bucket {
                 ("204 No Content", Vec::new())
             }
             "GET" => {
-                state.reads += 1;
+                state.reads += usize::from(!name.contains(CLAIMS));
                 let Some(object) = state.objects.get(name) else {
                     return ("404 Not Found", error_body("NoSuchKey"));
                 };

@@ -89,7 +89,7 @@ fn record_pending_removals(release: &str) {
     );
     assert_eq!(create(&mut client, &configs), 0);
     upload(&mut client, 0, 48);
-    run_ok(&broker, &["topic", "delete", TOPIC], b"");
+    run_ok(&broker, &["topic", "delete", TOPIC, "--yes"], b"");
     assert_eq!(create(&mut client, &configs), 0);
     upload(&mut client, 0, 48);
     end_tiering(&mut client);
@@ -144,7 +144,7 @@ fn pending_deletes_of_a_topic_spare_its_successor() {
 
     bucket.set_behavior(Behavior::DeniesDelete);
     end_tiering(&mut client);
-    run_ok(&broker, &["topic", "delete", TOPIC], b"");
+    run_ok(&broker, &["topic", "delete", TOPIC, "--yes"], b"");
     assert_eq!(create(&mut client, SMALL), 0);
     upload(&mut client, 0, 48);
     broker.kill();
@@ -265,7 +265,7 @@ fn copied_directory_only_reads_the_bucket_until_made_owner() {
     fill(&mut drill.connect(), 80, 160);
     assert_records(&mut drill.connect(), 0, 160);
     assert_refuses(&drill, "pending for all topics)");
-    run_ok(&drill, &["topic", "delete", TOPIC], b"");
+    run_ok(&drill, &["topic", "delete", TOPIC, "--yes"], b"");
     assert_refuses(&drill, "from tiered storage; retrying");
     assert_records(&mut broker.connect(), 0, 80);
     broker.kill();
@@ -280,14 +280,39 @@ fn copied_directory_only_reads_the_bucket_until_made_owner() {
     let restored = start(&backup, &bucket);
     upload(&mut restored.connect(), 120, 160);
     assert_records(&mut restored.connect(), 0, 160);
-    restored.kill();
+}
 
-    // A volume snapshot keeps the inode; the operator empties its marker.
-    fs::write(backup.path().join("tiered-owner"), "").unwrap();
-    let snapshot = start(&backup, &bucket);
-    assert!(eventually(|| snapshot
-        .log()
-        .contains("all topics): this data directory is a copy")));
+#[test]
+fn a_volume_snapshot_beside_its_original_only_reads_the_bucket() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    let broker = start(&dir, &bucket);
+    assert_eq!(create(&mut broker.connect(), SMALL), 0);
+    upload(&mut broker.connect(), 0, 80);
+    assert!(eventually(|| bucket.matches_manifest()));
+    let objects = bucket.all();
+
+    // In a snapshot, the marker still has the inode that it names.
+    let copy = copy_of(&broker, &dir);
+    let marker = copy.path().join("tiered-owner");
+    let inode = std::os::unix::fs::MetadataExt::ino(&fs::metadata(&marker).unwrap());
+    fs::write(&marker, format!("{inode}\n")).unwrap();
+    let assert_only_reads = |node: &Broker| {
+        let refusal = "from tiered storage; retrying: this data directory is a copy";
+        assert!(eventually(|| node.log().contains(refusal)));
+        assert_eq!(bucket.all(), objects);
+    };
+    let snapshot = start(&copy, &bucket);
+    run_ok(&snapshot, &["topic", "delete", TOPIC, "--yes"], b"");
+    assert_only_reads(&snapshot);
+    assert_records(&mut broker.connect(), 0, 80);
+
+    broker.kill();
+    snapshot.kill();
+    let snapshot = start(&copy, &bucket);
+    assert_only_reads(&snapshot);
+    let broker = start(&dir, &bucket);
+    upload(&mut broker.connect(), 80, 120);
+    assert_records(&mut broker.connect(), 0, 120);
 }
 
 #[test]
