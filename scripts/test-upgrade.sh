@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Upgrades three nodes from the previous release one by one, with TLS and ACLs, while a Java client writes and copies in transactions.
 # No write may fail or be lost, and maintenance and the definitions of tables must survive. A node of that release is then refused until it is upgraded.
-# Everything listens on loopback.
+# The controller listener is plaintext until a joint restart secures it, as in the changelog's steps. Everything listens on loopback.
 # It builds the old binary unless THALWEG_OLD_BIN is set, and the new one unless THALWEG_BIN is.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -37,12 +37,13 @@ for name in node load; do
 done
 
 nodes=()
+trust=thalweg.controller.network.trusted=true
 start() {
     cat node.tls - >"$1.properties" <<END
 node.id=$1
 log.dirs=data-$1
 listeners=SSL://127.0.0.1:${ports[$1]},CONTROLLER://127.0.0.1:${ports[$1 + 4]}
-listener.security.protocol.map=SSL:SSL,CONTROLLER:SSL
+listener.security.protocol.map=SSL:SSL,CONTROLLER:PLAINTEXT
 inter.broker.listener.name=SSL
 controller.listener.names=CONTROLLER
 controller.quorum.voters=0@127.0.0.1:${ports[4]},1@127.0.0.1:${ports[5]},2@127.0.0.1:${ports[6]}
@@ -51,6 +52,7 @@ authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:CN=node
 min.insync.replicas=2
 END
+    [ "$2" = "$old" ] || echo "$trust" >>"$1.properties"
     THALWEG_METRICS=127.0.0.1:0 "$2" start -f "$1.properties" >>"node-$1.log" 2>&1 &
     nodes[$1]=$!
 }
@@ -124,3 +126,11 @@ start 3 "$new"
 eventually shows "\b${ports[3]}\b" "$new" cluster brokers -o plain --command-config node.properties
 await_health
 echo "a new node has joined after its upgrade"
+
+kill "${nodes[@]}"
+wait "${nodes[@]}"
+trust=
+for node in 0 1 2 3; do start "$node" "$new"; done
+await_health
+add_table 0
+echo "the nodes sign in with their certificates"

@@ -131,6 +131,11 @@ impl NodeSecurity {
         listener: &ClientListener,
         jaas: Option<&str>,
     ) -> Result<Self, Problem> {
+        if listener.protocol.has_tls {
+            // This refuses a truststore with which the nodes would reject each other.
+            let settings = ListenerSettings::new(settings, &listener.bound.name);
+            Certificates::between_brokers(&settings, listener.protocol.has_login)?;
+        }
         Self::of_listener(
             settings,
             listener,

@@ -268,7 +268,7 @@ fn dead_node_is_replaced_except_during_a_users_reassignment() {
 
     assert_eq!(reassign(&cluster, None), Some(0));
     assert_prints(&cluster, "drain 4", "is drained");
-    assert_prints(&cluster, "remove 4", "removed");
+    assert_prints(&cluster, "remove 4 --yes", "removed");
     assert_eq!(cluster.records(), written.values);
 }
 

@@ -149,7 +149,7 @@ fn a_node_that_returns_with_given_up_records_follows_the_others_and_keeps_its_fi
 }
 
 #[test]
-fn two_copies_that_saw_the_third_node_leave_continue_by_themselves() {
+fn two_copies_that_saw_the_third_node_leave_wait_until_it_is_given_up() {
     let mut nodes = TestCluster::start_roles(&[COMBINED; 3]);
     let mut written = TrackedProducer::with_new_topic(&nodes);
     nodes.await_topic("t");
@@ -162,8 +162,9 @@ fn two_copies_that_saw_the_third_node_leave_continue_by_themselves() {
         restore(snapshot(&nodes.settings[node].0, Medium::Files));
     }
 
-    start_no_wait(&mut nodes, 0);
-    start_no_wait(&mut nodes, 1);
+    start_waiting(&mut nodes, &[0, 1]);
+    assert!(output(nodes.node(0), "cluster health").contains("waits for node 3"));
+    cli(nodes.node(0), "cluster give-up 3 --yes");
     await_serving(&nodes);
     written.write(&nodes, 5);
     assert_eq!(nodes.records(), written.values);
@@ -248,7 +249,7 @@ fn a_waiting_node_authenticates_and_authorizes_its_operators() {
             "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
             "sasl.enabled.mechanisms=PLAIN",
             "sasl.mechanism.inter.broker.protocol=PLAIN",
-            "listener.name.plaintext.plain.sasl.jaas.config=PlainLoginModule required user_admin=p user_alice=p user_bob=p;",
+            "listener.name.plaintext.plain.sasl.jaas.config=PlainLoginModule required username=admin password=p user_admin=p user_alice=p user_bob=p;",
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "allow.everyone.if.no.acl.found=true",
             "super.users=User:admin",

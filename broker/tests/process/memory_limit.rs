@@ -160,7 +160,7 @@ fn short_lived_producers_stay_within_the_limit_across_a_restart() {
             let response = client.receive_response::<ProduceRequest>(9).unwrap();
             match ErrorCode::from_code(response.responses[0].partition_responses[0].error_code) {
                 Some(ErrorCode::None) => accepted += 1,
-                Some(ErrorCode::RequestTimedOut) => refused += 1,
+                Some(ErrorCode::NotEnoughReplicas) => refused += 1,
                 other => panic!("{other:?}"),
             }
         }

@@ -471,7 +471,8 @@ fn giving_up_the_third_resumes_two_nodes_after_total_power_loss() {
     await_serving(&nodes);
     written.write(&nodes, 5);
     nodes.start_one(0);
-    await_ready_with_isr(&nodes, 3);
+    let health = cluster_command(&nodes, &["health", "--wait"]);
+    assert!(health.starts_with("exit status: 0"), "{health}");
     assert_eq!(nodes.records(), written.values);
 }
 

@@ -127,7 +127,17 @@ fn apache_compose_settings_form_a_secured_cluster() {
     for roles in [COMBINED, DEDICATED] {
         let mut cluster = Cluster::prepare(roles);
         cluster.secret("store-password", "secret\n");
-        cluster.start("", APACHE);
+        let mut variables = APACHE.to_owned();
+        // Its dedicated controllers have no keystore.
+        if roles == DEDICATED {
+            let error = cluster.start_node(3, "", APACHE).err().unwrap();
+            assert!(
+                error.contains("thalweg.controller.network.trusted=true"),
+                "{error}"
+            );
+            variables.push_str("KAFKA_THALWEG_CONTROLLER_NETWORK_TRUSTED=true\n");
+        }
+        cluster.start("", &variables);
         let client = || Client::new("@CLIENT@", &["security.protocol=SSL"]).with(trusting_node());
         cluster.assert_serves(&apache_client(), "orders");
         cluster.assert_refuses(&client(), "topic list", "ertificate");

@@ -147,7 +147,6 @@ fn a_recovery_reuses_no_replica_id_of_the_history_that_it_discards() {
         let outcome = run_drill(seed, true).outcome;
         assert_eq!(outcome.violation, None, "seed {seed}");
         let choice = outcome.trace.text().split_once("follows ChooseHistory");
-        eprintln!("XX {seed} {}", choice.is_some());
         choice.is_some_and(|(_, rest)| rest.contains("are recovered"))
     });
 }
