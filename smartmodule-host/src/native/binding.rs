@@ -12,6 +12,9 @@ const REMEDY: &str =
 const PROGRAM_REMEDY: &str =
     "Correct the step. In jq, write ? after the path if records without the field may pass it";
 
+/// How far below the record a path of a program is looked for.
+const MENTION_DEPTH_MAX: usize = 3;
+
 /// A message of a schema.
 #[derive(Clone, Copy)]
 struct Target<'s> {
@@ -64,36 +67,73 @@ impl Target<'_> {
     /// retired fields that it would hide.
     fn check_program(self, program: &Program, is_new: bool) -> Result<Vec<Path>, String> {
         let mut retired = Vec::new();
-        for (field, used) in program
-            .fields
-            .iter()
-            .filter(|(field, _)| !field.is_optional)
-        {
-            let problem = match self.find(field, *used != Use::Reads) {
+        for (field, used) in &program.fields {
+            match self.find(field, *used != Use::Reads) {
                 Ok((_, located)) => {
+                    check_name(field, &located)?;
                     retired.extend(located.retired.into_iter().filter(|_| *used != Use::Reads));
-                    let Some(path) = located.renamed.first() else {
-                        continue;
-                    };
-                    let names = Vec::from_iter(path.iter().filter_map(Segment::name));
-                    format!(
-                        "has the name {} in this version of the schema",
-                        names.join(".")
-                    )
                 }
                 // An open JSON Schema allows a new field, unless the name looks like a slip.
-                Err(it) if *used == Use::Assigns && it.is_unknown && !(is_new && it.is_near) => {
-                    continue;
-                }
-                Err(it) => it.text,
-            };
-            return Err(format!(
-                "the field {} {problem}. {PROGRAM_REMEDY}",
-                field.text
-            ));
+                Err(it) if *used == Use::Assigns && it.is_unknown && !(is_new && it.is_near) => {}
+                Err(it) => return Err(missing_in_program(field, &it)),
+            }
+        }
+        let is_known = |field: &&Field| {
+            let known = program.fields.iter();
+            known.map(|(it, _)| it).any(|it| it == *field)
+        };
+        for field in program.mentions.iter().filter(|it| !is_known(it)) {
+            self.check_mention(field, is_new)?;
         }
         Ok(retired)
     }
+
+    /// The path may start at any value, also at one that the program has made. So it is refused
+    /// only if it names a renamed field, or in a new step looks like a misspelled one.
+    fn check_mention(self, field: &Field, is_new: bool) -> Result<(), String> {
+        let path = &field.readings[0];
+        for depth in 0..=MENTION_DEPTH_MAX {
+            let nested = [&vec![Segment::Any; depth][..], path].concat();
+            match self.schema.find(self.message, &nested, false) {
+                Ok(located) if depth == 0 => return check_name(field, &located),
+                Ok(located) => check_name(field, &located)?,
+                Err(it) if it.is_lost && !field.is_optional => {
+                    return Err(missing_in_program(field, &it));
+                }
+                Err(_) => {}
+            }
+        }
+        let names = path.iter().filter(|it| it.name().is_some());
+        for name in names.filter(|_| is_new && !field.is_optional) {
+            if let Err(it) = self
+                .schema
+                .find(self.message, std::slice::from_ref(name), false)
+                && it.is_misspelled
+            {
+                return Err(missing_in_program(field, &it));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn missing_in_program(field: &Field, missing: &MissingField) -> String {
+    format!(
+        "the field {} {}. {PROGRAM_REMEDY}",
+        field.text, missing.text
+    )
+}
+
+/// A `?` does not excuse a rename: the field is still there, and would pass.
+fn check_name(field: &Field, located: &Located) -> Result<(), String> {
+    let Some(path) = located.renamed.first() else {
+        return Ok(());
+    };
+    let names = Vec::from_iter(path.iter().filter_map(Segment::name)).join(".");
+    Err(format!(
+        "the field {} has the name {names} in this version of the schema. Correct the step, or use mask-json, which follows a rename",
+        field.text
+    ))
 }
 
 impl Native {

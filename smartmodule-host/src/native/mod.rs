@@ -18,6 +18,7 @@ mod isolated;
 mod json;
 mod keep;
 mod mask;
+mod mentions;
 mod parameters;
 mod path;
 mod predicate;

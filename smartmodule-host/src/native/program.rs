@@ -23,13 +23,18 @@ pub(super) enum Use {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Program {
     pub(super) fields: Vec<(Field, Use)>,
+    /// All of its paths, wherever they start.
+    pub(super) mentions: Vec<Field>,
     /// Whether it does nothing else.
     pub(super) is_complete: bool,
 }
 
 impl Program {
     pub(super) fn of_jq(filter: &str) -> Self {
-        let mut program = Self::default();
+        let mut program = Self {
+            mentions: super::mentions::of_jq(filter),
+            ..Self::default()
+        };
         // The code in an interpolation or after a comment could have unmatched quotes.
         let end = ["\\(", "#"]
             .iter()
@@ -225,7 +230,7 @@ fn fields_of_targets(text: &str) -> Option<Vec<Field>> {
 }
 
 /// Reads a path such as `.items[0]."a b"?`, and returns the text after it too.
-fn leading_path(text: &str) -> Option<(Field, &str)> {
+pub(super) fn leading_path(text: &str) -> Option<(Field, &str)> {
     let quoted = |text: &str| serde_json::from_str::<String>(text).ok();
     let (mut rest, mut path, mut is_optional) =
         (text.starts_with('.').then_some(text)?, Vec::new(), false);

@@ -330,6 +330,33 @@ fn a_step_is_refused_unless_the_schema_has_its_field() {
                 "",
             ),
             (
+                "jq",
+                &[(
+                    "filter",
+                    r#".after.id = "\(.after.id)" | del(.after.emial)"#,
+                )],
+                "after.email",
+            ),
+            (
+                "jq",
+                &[(
+                    "filter",
+                    r#"if .after.id > 0 then del(.after.emial) else . end"#,
+                )],
+                "after.email",
+            ),
+            (
+                "jq",
+                &[("filter", r#".after |= del(.emial)"#)],
+                "after.email",
+            ),
+            ("jq", &[("filter", r#".after |= del(.email)"#)], ""),
+            (
+                "jq",
+                &[("filter", r#"delpaths([["after", "emial"]])"#)],
+                "after.email",
+            ),
+            (
                 "jolt",
                 &[(
                     "spec",
