@@ -291,6 +291,15 @@ impl BrokerConfig {
         });
         let needs_login =
             !security.is_empty() && security.values().all(ListenerSecurity::needs_login);
+        let checks_fluvio_clients = !settings.list("authorizer.class.name").is_empty()
+            || (fluvio_certificates.as_ref()).is_some_and(Certificates::authenticates_clients);
+        if needs_login && fluvio.is_some() && !checks_fluvio_clients {
+            problems.push(settings.problem(
+                "thalweg.fluvio.data.listener",
+                "all Kafka clients need a login, but any Fluvio client could read, write and delete all topics",
+                "set thalweg.fluvio.security.protocol=SSL and listener.name.fluvio.ssl.client.auth=required, or an authorizer, whose ACLs for User:ANONYMOUS then apply",
+            ));
+        }
         let mut closed = None;
         let protection = node_security::load(&settings, &quorum, needs_login, jaas_file);
         let protection = protection.unwrap_or_else(|reason| {

@@ -152,3 +152,33 @@ fn an_open_broker_ignores_credentials() {
         curl(&url(&broker, "/subjects"), &[header], None).assert(200, "[]");
     }
 }
+
+#[test]
+fn the_fluvio_listeners_of_a_secured_node_need_certificates_or_acls() {
+    let admin = free_port();
+    let listeners = [("admin", admin), ("data", free_port())]
+        .map(|(name, port)| format!("thalweg.fluvio.{name}.listener=127.0.0.1:{port}"));
+    let start = |more: &[&str]| {
+        let more = [&[INTER_BROKER, &listeners[0], &listeners[1]], more].concat();
+        let cluster = cluster(&[COMBINED], "SASL_SSL", &more);
+        let (data, port, settings) = &cluster.settings[0];
+        let node = Broker::start_on(data, *port, &crate::certificates::borrowed(settings));
+        node.map(|node| (node, cluster))
+    };
+    let certificates = [
+        "thalweg.fluvio.security.protocol=SSL",
+        "listener.name.fluvio.ssl.client.auth=required",
+    ];
+    let refusal = start(&[]).err().unwrap();
+    assert!(
+        certificates.iter().all(|it| refusal.contains(it)),
+        "{refusal}"
+    );
+    drop(start(&certificates).unwrap());
+
+    let _running = start(&[super::secured::AUTHORIZER, "super.users=User:admin"]).unwrap();
+    assert_eq!(
+        crate::fluvio::Fluvio::connect(admin).create_topic("t"),
+        thalweg_wire::fluvio::ErrorCode::PermissionDenied
+    );
+}
