@@ -253,4 +253,10 @@ fn one_run_converges_and_its_plan_has_the_old_and_the_new_values() {
     ] {
         assert!(plan.contains(change), "{plan}");
     }
+    let unconfirmed = run(&broker, &["apply", "-"], changed.as_bytes());
+    assert!(
+        unconfirmed.stderr.contains("pass --yes"),
+        "{}",
+        unconfirmed.stderr
+    );
 }

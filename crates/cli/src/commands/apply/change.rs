@@ -74,10 +74,10 @@ impl Row for StepRow {
 }
 
 impl Step {
-    /// Whether only `--prune` makes such a step.
-    pub(super) fn deletes(&self) -> bool {
+    /// Whether it deletes something, or moves keys to other partitions.
+    pub(super) fn is_destructive(&self) -> bool {
         let removes_config = matches!(&self.change, Change::SetConfigs(_, all) if all.iter().any(|it| it.new.is_none()));
-        self.line.is_none() || removes_config
+        self.line.is_none() || removes_config || matches!(self.change, Change::AddPartitions { .. })
     }
 
     pub(super) fn row(&self) -> StepRow {

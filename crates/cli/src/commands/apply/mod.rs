@@ -34,7 +34,7 @@ pub(crate) struct ApplyArgs {
     /// Only validate the file and show the plan
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation; without a terminal, a plan that deletes something needs it
+    /// Do not ask for confirmation; without a terminal, a plan that deletes something or adds partitions needs it
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -83,7 +83,7 @@ pub(crate) async fn execute(session: &mut Session, args: ApplyArgs) -> Result<()
     }
 
     let prompt = "Make these changes?";
-    if steps.iter().any(Step::deletes) {
+    if steps.iter().any(Step::is_destructive) {
         session.out.confirm(args.yes, prompt)?;
     } else {
         session.out.ask(args.yes, prompt)?;
