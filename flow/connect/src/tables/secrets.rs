@@ -88,7 +88,15 @@ pub fn holds_password(key: &str, value: &str) -> bool {
         let (user, _) = rest.split('/').next()?.rsplit_once('@')?;
         Some(user.split_once(':')?.1)
     });
-    let markers = ["password=", "secret=", "authorization:"];
+    let markers = [
+        "password=",
+        "secret=",
+        "token=",
+        "api_key=",
+        "apikey=",
+        "api-key:",
+        "authorization:",
+    ];
     let in_parameters = markers.iter().flat_map(|it| value.split(it).skip(1));
     let in_parameters = in_parameters.filter_map(|rest| rest.split(['&', ';']).next());
     in_url.chain(in_parameters).any(is_plain)
@@ -112,6 +120,8 @@ mod tests {
                 "M required username=\"a\" password=\"X\";",
             ),
             ("headers", "Authorization: Bearer X"),
+            ("headers", "X-Api-Key: X"),
+            ("endpoint", "https://example.com/rates?api_key=X"),
         ] {
             assert!(
                 holds_password(key, &template.replace('X', "hunter2")),

@@ -105,6 +105,14 @@ impl Job {
                 &mut places,
             );
         }
+        // The script is published whole, also the declarations that no statement uses.
+        let parts = Vec::from_iter(text.split('\''));
+        let mut options = parts.windows(3).filter(|it| it[1].trim() == "=");
+        if places.is_empty()
+            && let Some(option) = options.find(|it| holds_password(it[0], it[2]))
+        {
+            places.push(format!("option '{}'", option[0]));
+        }
         places.sort();
         places.dedup();
         if places.is_empty() {
@@ -130,7 +138,8 @@ fn find_passwords(key: &str, value: &Value, places: &mut Vec<String>) {
         Value::Object(all) => all
             .iter()
             .for_each(|(key, it)| find_passwords(key, it, places)),
-        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        Value::Number(_) => places.extend(key.ends_with("password").then(|| format!("`{key}`"))),
+        Value::Null | Value::Bool(_) => {}
     }
 }
 

@@ -6,18 +6,19 @@ use flow_connector_api::Result;
 use flow_model::Field;
 use iceberg::spec::{NestedField, NestedFieldRef, Schema};
 
-use super::target::ORIGIN;
 use crate::commit::{EarlierTopics, earlier_topics};
 use crate::schema::{columns_of, evolve};
 use crate::write::{Settings, TableWriter};
 
 /// Makes the first commit of a writer replace the rows from earlier topics of this name. The table loses the
-/// columns that the new `fields` lack or that cannot hold them, and gets the latter anew.
+/// columns that the new `fields` lack or that cannot hold them, and gets the latter anew. The connector's
+/// `own_column` stays.
 pub(super) fn replace_earlier_rows(
     writer: &mut TableWriter,
     fields: &[Field],
     settings: &Settings,
     topic: &str,
+    own_column: &str,
 ) -> Result<()> {
     let (metadata, ident) = (&writer.table().metadata, &writer.table().ident);
     match earlier_topics(metadata, &settings.writer_id, topic) {
@@ -35,7 +36,7 @@ pub(super) fn replace_earlier_rows(
     let (old, wanted) = (writer.schema(), columns_of(fields)?);
     let holds = |column: &NestedFieldRef| {
         let new = wanted.iter().find(|it| it.name == column.name);
-        column.name == ORIGIN
+        column.name == own_column
             || new.is_some_and(|it| evolve(old, 0, std::slice::from_ref(it)).is_ok())
     };
     let (kept, lost): (Vec<_>, Vec<_>) = old.as_struct().fields().iter().cloned().partition(holds);

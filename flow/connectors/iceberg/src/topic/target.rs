@@ -81,7 +81,7 @@ impl Target {
             if let Some(fields) = &plan.stored
                 && writer.offsets().is_empty()
             {
-                replace_earlier_rows(writer, fields, &settings, topic)?;
+                replace_earlier_rows(writer, fields, &settings, topic, ORIGIN)?;
             }
             writer.set_key(&settings.key)?;
         }
