@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use flow_format::{Fault, RecordError, Registry};
+use flow_format::{Fault, RecordError, Registered, Registry};
 use flow_kafka::table::registry::SchemaRegistry;
 use thalweg_smartmodule_host::schemas::{
-    Codec, Lookup, NoSchema, SchemaId, SchemaRef, SchemaSource,
+    Codec, Lookup, NoSchema, Relatives, SchemaId, SchemaRef, SchemaSource,
 };
 
 /// The most unknown ids that are remembered.
@@ -50,8 +50,23 @@ impl StepSchemas {
             SchemaId::Guid(_) => registry.id_of_guid(&schema.to_string()).map_err(classify)?,
         };
         let found = registry.schema(id).map_err(classify)?;
-        let codec = Codec::compile(id, &found.schema_type, &found.text, &found.references);
-        Ok(Arc::new(codec.map_err(NoSchema::Unusable)?))
+        let compile =
+            |it: &Registered| Codec::compile(id, &it.schema_type, &it.text, &it.references);
+        let codec = compile(&found).map_err(NoSchema::Unusable)?;
+
+        // An Avro schema names a field's former names. In Protobuf, only other versions show them.
+        let mut relatives = Relatives::default();
+        if found.schema_type == "PROTOBUF" {
+            let others = registry.other_versions(id);
+            for (other, is_earlier) in others.map_err(|it| NoSchema::Unavailable(it.to_string()))? {
+                let side = match is_earlier {
+                    true => &mut relatives.earlier,
+                    false => &mut relatives.later,
+                };
+                side.extend(compile(&other).ok().map(|it| Arc::clone(it.outline())));
+            }
+        }
+        Ok(Arc::new(codec.with_relatives(relatives)))
     }
 }
 

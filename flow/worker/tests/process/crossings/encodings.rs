@@ -22,7 +22,7 @@ pub(super) struct Encoding {
     pub(super) sql_format: &'static str,
     /// The schema's type and text.
     pub(super) schema: Option<(&'static str, &'static str)>,
-    payload: fn(Order) -> String,
+    pub(super) payload: fn(Order) -> String,
 }
 
 const AVRO: &str = r#"{"type": "record", "name": "Order", "fields": [{"name": "n", "type": "int"},

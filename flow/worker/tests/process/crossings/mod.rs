@@ -101,3 +101,28 @@ fn every_acknowledged_record_is_delivered_or_counted() {
         );
     }
 }
+
+#[test]
+fn a_connectors_mask_follows_a_protobuf_field_whose_name_another_has_taken() {
+    let rig = Rig::start();
+    let [_, first, ..] = ENCODINGS;
+    rig.create("orders", &json!({}));
+    rig.register("orders", &first);
+    let renamed = r#"syntax = "proto3";
+        message Order { int32 n = 1; string product = 2; string number = 3; string card = 4; }"#;
+    let second = Encoding {
+        schema: Some(("PROTOBUF", renamed)),
+        ..first
+    };
+    let prefix = rig.register("orders", &second);
+    let order = |card| {
+        [Value::Order(Order {
+            n: 1,
+            product: "milk",
+            card,
+        })]
+    };
+    rig.write(Way::Kafka, "orders", &second, &prefix, &order("41112222"));
+    let found = rig.copy_through("orders", "[{uses: mask-json, with: {field: card}}]");
+    second.assert_same(&found, &order("***"), "the copy");
+}

@@ -279,6 +279,22 @@ impl Rig {
         }
     }
 
+    /// The values that a sink with these steps copies from a topic with one record.
+    pub(super) fn copy_through(&self, topic: &str, steps: &str) -> Vec<Option<String>> {
+        let (copy, address) = (format!("{topic}_copy"), &self.broker.address);
+        self.broker.create(&copy, 1);
+        self.workspace.write("copy.yaml", [
+            format!("meta: {{name: {copy}, type: kafka-sink, topic: {topic}, consumer: {{offset: {{start: beginning}}}}}}"),
+            format!("kafka: {{url: '{address}', topic: {copy}}}"),
+            format!("transforms: {steps}"),
+        ].join("\n"));
+        let mut sink = self.flow("run copy.yaml");
+        wait_until("the sink has copied the record", || {
+            !sink.is_running() || !self.fetch(&copy).is_empty()
+        });
+        self.fetch(&copy)
+    }
+
     /// Checks the chains that the command line, Fluvio clients and connectors bring along.
     pub(super) fn assert_own_filters_drop_coffee(
         &self,

@@ -16,6 +16,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_TIME: Duration = Duration::from_secs(2);
 const OTHER_REGISTRY: &str = "to use another, start this process with -X schema.registry.url=URL";
 const REFERENCES_MAX: usize = 1_000;
+const OTHER_VERSIONS_MAX: usize = 100;
 
 /// How a registry is reached.
 pub(super) enum Endpoint {
@@ -223,6 +224,44 @@ impl SchemaRegistry {
                         .await
                         .map(Some),
                 }
+            },
+        )
+    }
+
+    /// The nearest other versions of a schema's subjects, each with whether it is an earlier one.
+    /// Records may still carry a deleted version, so those count too.
+    pub fn other_versions(&self, id: i32) -> Result<Vec<(Registered, bool)>, RecordError> {
+        self.wait(
+            &format!("get the versions of schema {id}"),
+            async |client| {
+                let query = [("deleted", "true")];
+                let list = async |path: &[&str]| {
+                    let response = client.send(Method::GET, path, &query, None).await;
+                    parse::<Vec<Value>>(response.map_err(failure)?)
+                };
+                let mut others = Vec::new();
+                for own in list(&["schemas", "ids", &id.to_string(), "versions"]).await? {
+                    let subject: String = parse(own["subject"].clone())?;
+                    let own: i64 = parse(own["version"].clone())?;
+                    for version in list(&["subjects", &subject, "versions"]).await? {
+                        let version: i64 = parse(version)?;
+                        others.extend(
+                            (version != own).then(|| (version - own, version, subject.clone())),
+                        );
+                    }
+                }
+                others.sort_by_key(|(distance, ..)| distance.abs());
+
+                let mut found = Vec::new();
+                for (distance, version, subject) in others.iter().take(OTHER_VERSIONS_MAX) {
+                    let path = ["subjects", subject, "versions", &version.to_string()];
+                    let schema = get(client, &path, &query).await?;
+                    found.push((
+                        with_references(client, subject, schema).await?,
+                        *distance < 0,
+                    ));
+                }
+                Ok(found)
             },
         )
     }
