@@ -14,8 +14,8 @@ use crate::http::get;
 use crate::lost_nodes::await_serving;
 use crate::metrics::MetricsPage;
 use crate::moves::{
-    TrackedProducer, await_ready_with_isr, await_replicas, cluster_command, connect_any, create_on,
-    partition, partitions_of,
+    TrackedProducer, await_replicas, cluster_command, connect_any, create_on, partition,
+    partitions_of,
 };
 use crate::restore_drill::copy;
 use crate::transactions::reader::try_read_committed;

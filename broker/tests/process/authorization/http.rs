@@ -397,7 +397,9 @@ fn the_reader_of_a_view_gets_its_schema_but_not_what_errors_quote() {
         "view",
         &[
             ("view.source", "secret"),
-            ("view.transforms", "jq(filter: '.card | error')"),
+            // The errors of a step that may hide a field quote nothing to anyone.
+            ("view.transforms", "jq(filter: 'select(.card | error)')"),
+            ("view.errors.tolerance", "all"),
         ],
     );
     call("admin:pw", "POST /api/v1/topics/secret/records", &record).ok();
