@@ -124,5 +124,7 @@ fn a_connectors_mask_follows_a_protobuf_field_whose_name_another_has_taken() {
     };
     rig.write(Way::Kafka, "orders", &second, &prefix, &order("41112222"));
     let found = rig.copy_through("orders", "[{uses: mask-json, with: {field: card}}]");
-    second.assert_same(&found, &order("***"), "the copy");
+    // Field 3 is masked, and so is the empty text of field 4, which now has the name.
+    let masked = format!("{prefix}\0\x08\x01\x12\x04milk\x1a\x03***\x22\x03***");
+    assert_eq!(found, [Some(masked)]);
 }

@@ -228,38 +228,36 @@ impl SchemaRegistry {
         )
     }
 
-    /// The nearest other versions of a schema's subjects, each with whether it is an earlier one.
+    /// The latest other versions of a schema's subjects, each with whether it is an earlier one.
     /// Records may still carry a deleted version, so those count too.
     pub fn other_versions(&self, id: i32) -> Result<Vec<(Registered, bool)>, RecordError> {
         self.wait(
             &format!("get the versions of schema {id}"),
             async |client| {
-                let query = [("deleted", "true")];
-                let list = async |path: &[&str]| {
-                    let response = client.send(Method::GET, path, &query, None).await;
-                    parse::<Vec<Value>>(response.map_err(failure)?)
-                };
-                let mut others = Vec::new();
-                for own in list(&["schemas", "ids", &id.to_string(), "versions"]).await? {
-                    let subject: String = parse(own["subject"].clone())?;
-                    let own: i64 = parse(own["version"].clone())?;
-                    for version in list(&["subjects", &subject, "versions"]).await? {
-                        let version: i64 = parse(version)?;
-                        others.extend(
-                            (version != own).then(|| (version - own, version, subject.clone())),
-                        );
+                let get = async |path: &[&str]| {
+                    let query = [("deleted", "true")];
+                    match client.send(Method::GET, path, &query, None).await {
+                        Err(error) if error.is_missing() => Ok(Value::Null),
+                        found => found.map_err(failure),
                     }
-                }
-                others.sort_by_key(|(distance, ..)| distance.abs());
-
+                };
+                let subjects = get(&["schemas", "ids", &id.to_string(), "subjects"]).await?;
                 let mut found = Vec::new();
-                for (distance, version, subject) in others.iter().take(OTHER_VERSIONS_MAX) {
-                    let path = ["subjects", subject, "versions", &version.to_string()];
-                    let schema = get(client, &path, &query).await?;
-                    found.push((
-                        with_references(client, subject, schema).await?,
-                        *distance < 0,
-                    ));
+                for subject in parse::<Option<Vec<String>>>(subjects)?.unwrap_or_default() {
+                    // The Kafka listeners serve no list of versions.
+                    let latest = get(&["subjects", &subject, "versions", "latest"]).await?;
+                    let versions = (1..=latest["version"].as_u64().unwrap_or(0)).rev();
+                    let mut is_earlier = false;
+                    for version in versions.take(OTHER_VERSIONS_MAX) {
+                        let other =
+                            get(&["subjects", &subject, "versions", &version.to_string()]).await?;
+                        if other["id"] == id {
+                            is_earlier = true;
+                        } else if !other.is_null() {
+                            let schema = with_references(client, &subject, parse(other)?).await?;
+                            found.push((schema, is_earlier));
+                        }
+                    }
                 }
                 Ok(found)
             },
