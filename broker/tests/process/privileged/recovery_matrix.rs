@@ -93,10 +93,11 @@ impl Case {
     }
 
     /// Whether a partition with three replicas must return without an operator: all nodes respond
-    /// and a majority has data, or a majority has all data after a clean stop.
+    /// and a majority has data, or a majority is intact after a clean stop. A copy looks like a
+    /// backup, so it waits for an absent node.
     fn needs_no_operator(self) -> bool {
         self.count(&[Gone]) == 0 && self.count(&[Empty]) <= 1
-            || !self.is_killed && self.count(&[Intact, Copied]) >= 2
+            || !self.is_killed && self.count(&[Intact]) >= 2
     }
 
     /// The topics that survive in the metadata, with the values that survive in them.
