@@ -162,6 +162,10 @@ pub(super) fn has_effect(key: &str) -> bool {
 
 impl BrokerConfig {
     /// Whether a setting of brokers, or a config of topics, has an effect. Only Kafka's can lack one.
+    #[cfg_attr(
+        not(feature = "http-api"),
+        expect(dead_code, reason = "only the HTTP API asks")
+    )]
     pub(crate) fn has_effect(key: &str, is_of_topic: bool) -> bool {
         if is_of_topic {
             !UNUSED_TOPIC_KEYS.contains(&key)
