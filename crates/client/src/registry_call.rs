@@ -18,7 +18,7 @@ impl RegistryError {
 const UNSUPPORTED: u32 = 501;
 
 impl Client {
-    /// As [`crate::RegistryClient::send`], for reading a schema or a version, registering one, and
+    /// As [`crate::RegistryClient::send`], for reading, looking up and registering a schema, and for
     /// deleting a subject.
     ///
     /// Brokers offer this only to a client that has not been given another [name](Self::named).

@@ -394,6 +394,8 @@ fn administration(matrix: &mut Matrix) {
         CallSchemaRegistryRequest { method = s("GET"), target = s("/subjects/t-value/versions/1") } needs [topic(Describe, "t")] shows "status: 404";
         CallSchemaRegistryRequest { method = s("POST"), target = s("/subjects/t-key/versions"), body = bytes::Bytes::from(r#"{"schema": "\"int\""}"#) }
             needs [topic(Write, "t")] shows "status: 200";
+        CallSchemaRegistryRequest { method = s("POST"), target = s("/subjects/t-value"), body = bytes::Bytes::from(r#"{"schema": "\"int\""}"#) }
+            needs [topic(Describe, "t")] shows "status: 404";
         CallSchemaRegistryRequest { method = s("DELETE"), target = s("/subjects/t-value") } needs [topic(Delete, "t")] shows "status: 404";
         DeleteSmartModulesRequest { names[] } needs [cluster(Alter)];
         DescribeSmartModulesRequest { names = None } needs [cluster(Describe), topic(Describe, "view")] shows "\"view\"";

@@ -50,7 +50,7 @@ fn is_offered(request: &Request) -> bool {
                 | ["schemas", "guids", _, "ids"]
         ) | ("GET", ["subjects", _, "versions", _])
             | ("POST", ["subjects", _, "versions"])
-            | ("DELETE", ["subjects", _])
+            | ("POST" | "DELETE", ["subjects", _])
     )
 }
 

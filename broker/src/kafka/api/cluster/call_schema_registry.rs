@@ -4,8 +4,8 @@
 //! Versions: 0
 //! Behaviour: the request has an HTTP method, target and body, and the response has a status and a
 //! body. The registry applies the ACLs of the connection's principal. It needs no HTTP listener.
-//! Not done: only reading a schema or a version and registering a schema are supported. The edge
-//! build responds with status 501.
+//! Not done: only reading, looking up and registering a schema, and deleting a subject, are
+//! supported. The edge build responds with status 501.
 
 use bytes::Bytes;
 use thalweg_wire::ApiKey;

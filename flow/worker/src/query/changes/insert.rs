@@ -82,10 +82,11 @@ impl Change {
                 rows.on_conflict.as_deref(),
             )?;
             // The table may be dropped meanwhile.
-            std::sync::Arc::make_mut(&mut job.plan).sinks[0]
-                .table
-                .options
-                .set(kafka::NEEDS_TOPIC, "true");
+            let sink = &mut std::sync::Arc::make_mut(&mut job.plan).sinks[0].table;
+            sink.options.set(kafka::NEEDS_TOPIC, "true");
+            if own.is_some() {
+                kafka::registry::reuse_schemas(&mut sink.options);
+            }
         }
 
         let sink = &job.plan.sinks[0].table;

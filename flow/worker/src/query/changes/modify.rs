@@ -217,6 +217,7 @@ impl Change {
         kafka::set_servers(&mut table.options, cluster);
         table.options.set(flow_sql::MARKS_CHANGES, "true");
         table.options.set(kafka::NEEDS_TOPIC, "true");
+        registry::reuse_schemas(&mut table.options);
         table
             .options
             .set("sink.delivery-guarantee", "at-least-once");

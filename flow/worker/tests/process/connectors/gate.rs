@@ -13,14 +13,14 @@ struct Events {
     opened: OnceLock<()>,
 }
 
-pub(super) struct Gate {
-    pub(super) port: u16,
+pub(crate) struct Gate {
+    pub(crate) port: u16,
     events: Arc<Events>,
 }
 
 impl Gate {
     /// Passes bytes on to the port `server`, up to the first that contain `sign`.
-    pub(super) fn before(server: u16, sign: &'static str) -> Self {
+    pub(crate) fn before(server: u16, sign: &'static str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (port, events) = (
             listener.local_addr().unwrap().port(),
@@ -36,11 +36,11 @@ impl Gate {
         Self { port, events }
     }
 
-    pub(super) fn wait(&self) {
+    pub(crate) fn wait(&self) {
         wait_until("a request is held", || self.events.held.get().is_some());
     }
 
-    pub(super) fn open(&self) {
+    pub(crate) fn open(&self) {
         self.events.opened.set(()).unwrap();
     }
 }

@@ -13,7 +13,7 @@ mod cdc_values;
 mod commands;
 mod copying;
 mod databases;
-mod gate;
+pub(crate) mod gate;
 mod harmless;
 mod histories;
 mod hosted;

@@ -5,6 +5,7 @@ use thalweg_model::batch::NewRecord;
 
 use super::Cluster;
 use crate::broker::{batches, record};
+use crate::connectors::gate::Gate;
 use crate::connectors::postgres::Postgres;
 use crate::harness::Process;
 use crate::tools;
@@ -119,6 +120,65 @@ fn statements_beside_a_drop_leave_the_name_usable() {
     .map(|it| cluster.psql(it));
     let [has_view, is_dropped] = both.map(|mut it| it.exit_code() == Some(0));
     assert_ne!(has_view, is_dropped);
+}
+
+#[test]
+fn a_writer_that_a_drop_overtakes_leaves_no_subject() {
+    let cluster = Cluster::start("");
+    let port = cluster.broker.address.rsplit_once(':').unwrap().1;
+    let columns = "n INT, note VARCHAR(5), amount NUMERIC, at TIMESTAMPTZ";
+    for (key, statement) in [
+        ("", "INSERT INTO t (n) VALUES (2)"),
+        (", PRIMARY KEY (n)", "INSERT INTO t (n) VALUES (2)"),
+        (", PRIMARY KEY (n)", "UPDATE t SET note = 'late'"),
+        (", PRIMARY KEY (n)", "DELETE FROM t"),
+    ] {
+        let create = format!("CREATE TABLE t ({columns}{key}); INSERT INTO t (n) VALUES (1)");
+        cluster.psql(&create).succeeds();
+
+        // The writer has found its topic, and is about to ask for the id of its schema.
+        let gate = Gate::before(port.parse().unwrap(), "schemaType");
+        let arguments = format!("sql -b 127.0.0.1:{} -e", gate.port);
+        let mut writer = Process::spawn(cluster.workspace.command(&arguments).arg(statement));
+        gate.wait();
+        cluster.psql("DROP TABLE t").succeeds();
+        gate.open();
+        writer.exit_code();
+
+        let subjects = cluster.subjects();
+        assert!(!subjects.contains("t-"), "{statement}: {subjects}");
+        assert!(!cluster.has_topic("t"), "{statement}");
+    }
+    let other = "CREATE TABLE t (n TEXT PRIMARY KEY); INSERT INTO t VALUES ('a')";
+    cluster.psql(other).succeeds();
+}
+
+#[test]
+fn a_writer_registers_a_schema_that_its_subject_lacks() {
+    let cluster = Cluster::start("");
+    let registry = |method, path: &str, schema: &str| {
+        let url = format!("http://{}/subjects/{path}", cluster.http);
+        let body = json!({"schema": schema}).to_string();
+        let (status, text) =
+            crate::http::request(method, &url, &[crate::http::JSON], &body).unwrap();
+        assert_eq!(status, 200, "{method} {path}: {text}");
+        text
+    };
+    cluster.psql("CREATE TABLE t (n INT)").succeeds();
+    let schema = registry("GET", "t-value/versions/1/schema", "");
+    registry("DELETE", "t-value", "");
+    registry("DELETE", "t-value?permanent=true", "");
+    // A lookup finds the schema there, with an id that is not the table's.
+    registry("POST", ":.other:first/versions", r#""int""#);
+    registry("POST", ":.other:second/versions", r#""long""#);
+    registry("POST", ":.other:t-value/versions", &schema);
+
+    cluster.psql("INSERT INTO t VALUES (1)").succeeds();
+    assert_eq!(cluster.psql("SELECT * FROM t").succeeds(), "1\n");
+    assert_eq!(
+        registry("GET", ":.:t-value/versions/latest/schema", ""),
+        schema
+    );
 }
 
 #[test]

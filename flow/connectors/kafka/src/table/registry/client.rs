@@ -75,6 +75,8 @@ pub struct SchemaRegistry {
     pub(super) subject: String,
     /// If set, the only topics whose schemas may be used.
     pub(super) topics: Option<BTreeSet<String>>,
+    /// See [`super::reuse_schemas`].
+    pub(super) reuses_schemas: bool,
 }
 
 impl std::fmt::Debug for SchemaRegistry {
@@ -209,6 +211,21 @@ async fn with_references(
         references: resolve(client, subject, &schema).await?,
         text: schema.schema,
     })
+}
+
+/// Returns the version of a subject that has a schema, even if it is deleted.
+async fn look_up(
+    client: &Connection,
+    subject: &str,
+    schema: &Value,
+) -> Result<Option<Value>, RecordError> {
+    let (path, query) = (["subjects", subject], [("deleted", "true")]);
+    match client.send(Method::POST, &path, &query, Some(schema)).await {
+        // The registry also searches the other contexts, whose ids mean other schemas.
+        Ok(version) => Ok(Some(version).filter(|it| it["subject"] == subject)),
+        Err(error) if error.status == Some(404) => Ok(None),
+        Err(error) => Err(failure(error)),
+    }
 }
 
 impl SchemaRegistry {
@@ -364,6 +381,11 @@ impl Registry for SchemaRegistry {
         let body = json!({"schemaType": schema_type, "schema": text});
         let operation = format!("register a schema for subject '{subject}'");
         self.wait(&operation, async |client| {
+            if self.reuses_schemas
+                && let Some(version) = look_up(client, subject, &body).await?
+            {
+                return parse(version["id"].clone());
+            }
             let path = ["subjects", subject, "versions"];
             let response = client.send(Method::POST, &path, &[], Some(&body)).await;
             parse(response.map_err(failure)?.get("id").cloned().into())

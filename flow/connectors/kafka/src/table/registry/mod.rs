@@ -30,6 +30,8 @@ pub const OTHER_SUBJECTS: &str = "*";
 const KAFKA_PREFIX: &str = "kafka.";
 /// A property with the only topics whose schemas a table may use.
 const TOPICS: &str = "thalweg.topics";
+/// The property that [`reuse_schemas`] sets.
+const REUSES_SCHEMAS: &str = "thalweg.reuses.schemas";
 /// Flink's options. Each stands for the property that has dots for its hyphens.
 const OPTIONS: [&str; 8] = [
     "basic-auth.credentials-source",
@@ -233,6 +235,16 @@ pub fn with_own_registry(
     with_defaults(&own, process)
 }
 
+/// Makes a sink write with the ids that its schemas already have, also in a deleted subject.
+///
+/// An `INSERT` may ask for the id just after another process has run `DROP TABLE t`. To register the
+/// schema would bring `t-value` back, which then refuses the columns of the next `CREATE TABLE t`.
+pub fn reuse_schemas(options: &mut Options) {
+    for prefix in Vec::from_iter(prefixes(options)) {
+        options.set(format!("{prefix}properties.{REUSES_SCHEMAS}"), "true");
+    }
+}
+
 /// Errors do not quote the text, which may hold a password.
 fn parse_urls(text: &str) -> Result<Vec<Url>, String> {
     let parse = |text: &str| {
@@ -304,6 +316,7 @@ fn connect(options: &Options, prefix: &str) -> Result<SchemaRegistry, String> {
     let topics = properties
         .get(TOPICS)
         .map(|names| names.split(',').map(str::to_owned).collect());
+    let reuses_schemas = properties.contains_key(REUSES_SCHEMAS);
     let endpoint = match registry_option(options, prefix, "url") {
         None | Some(OF_CLUSTER) => {
             let of_kafka = |(key, value): (String, _)| {
@@ -325,6 +338,7 @@ fn connect(options: &Options, prefix: &str) -> Result<SchemaRegistry, String> {
         endpoint,
         subject: subject.unwrap_or_default().to_owned(),
         topics,
+        reuses_schemas,
     })
 }
 
