@@ -11,6 +11,11 @@ use super::requests::{Work, ask};
 /// How long this process tries a server that perhaps only the workers can reach.
 const OWN_ATTEMPT_MAX: Duration = Duration::from_secs(10);
 
+async fn is_reported(registry: &Registry, job: &str) -> Result<bool> {
+    let report = registry.read(status_topic()).await?.get::<Report>(job);
+    Ok(report.is_ok_and(|it| it.is_some_and(|it| it.is_recent())))
+}
+
 /// Stops a job, and removes its leftover. If that fails, returns a warning that says how to do it.
 pub(crate) async fn remove(
     registry: &mut Registry,
@@ -21,10 +26,10 @@ pub(crate) async fn remove(
     let Some(leftover) = script.leftover(name) else {
         return Ok(None);
     };
-    let report = registry.read(status_topic()).await?.get::<Report>(name);
-    let has_worker =
-        deployment.is_paused || report.is_ok_and(|it| it.is_some_and(|it| it.is_recent()));
+    let had_worker = deployment.is_paused || is_reported(registry, name).await?;
     registry.stop(name, deployment).await?;
+    // A job can create its slot before its first report, for which `stop` has waited.
+    let has_worker = had_worker || is_reported(registry, name).await?;
 
     let own = tokio::time::timeout(OWN_ATTEMPT_MAX, script.release(name)).await;
     let removed =
