@@ -8,7 +8,7 @@ use thalweg_wire::messages::ListOffsetsRequest;
 use thalweg_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 use crate::commands::{cli, run_ok};
-use crate::harness::{Broker, Client, batch, eventually, fetch_request};
+use crate::harness::{Broker, Client, batch, eventually, fetch_request, produce_request};
 use crate::trio::{COMBINED, TestCluster};
 
 #[test]
@@ -45,7 +45,12 @@ fn a_transformed_topic_waits_for_min_insync_replicas_also_on_a_retry() {
         ];
         for attempt in 0..2 {
             let records = batch(&[b"two".to_vec()], Some(stamp(1)));
-            let (code, _) = client.produce("t", 0, records).unwrap();
+            // The frozen node may lead the partition with the state of `dedup`, for which the leader
+            // then waits 10 s. The request must outlast that to get a verdict.
+            let mut request = produce_request("t", 0, records);
+            request.timeout_ms = 60_000;
+            let response = client.call(&request, 9).unwrap();
+            let code = response.responses[0].partition_responses[0].error_code;
             assert!(
                 refusals.iter().any(|it| it.code() == code),
                 "{chain}, {attempt}: {code}"

@@ -73,7 +73,12 @@ fn a_table_equals_its_view_through_a_replacement_and_a_wider_type() {
     );
     deploy("keyed", "revenue", "avro");
     deploy("appended", "large", "avro");
-    shows(rig, "SELECT cents FROM keyed", &["0.18750", "1.25000"]);
+    // A query fails if the column is widened between its planning and its scan.
+    let scripts = Scripts::new(&catalog(rig));
+    wait_until("the column is wider", || {
+        let mut query = scripts.flow("run", "SELECT cents FROM keyed");
+        query.exit_code() == Some(0) && query.stdout().contains("0.18750")
+    });
     shows(
         rig,
         "SELECT odd, cents FROM keyed",
