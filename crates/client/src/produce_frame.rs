@@ -9,7 +9,7 @@ use thalweg_wire::messages::ProduceRequest;
 /// A smaller batch is copied, which costs less than a piece of its own.
 const SHARED_BYTES_MIN: usize = 16 << 10;
 /// From this version on, topics have ids in place of names.
-const TOPIC_ID_FROM: i16 = 13;
+pub(crate) const TOPIC_ID_FROM: i16 = 13;
 
 fn put_length(encoder: &mut Encoder, length: Option<usize>) -> Result<(), EncodeError> {
     let value = match length {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 
-use thalweg_model::ErrorCode;
+use thalweg_model::{ErrorCode, Uuid};
 use thalweg_wire::messages::ProduceRequest;
 use thalweg_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use thalweg_wire::messages::produce_response::PartitionProduceResponse;
@@ -13,7 +13,10 @@ use tokio::time::Instant;
 use super::queue::{Queue, Queues};
 use crate::limits::{CREATION_TIMEOUT, IN_FLIGHT_MAX, PRODUCE_REQUEST_BYTES};
 use crate::partition::by_topic;
-use crate::{Client, ClientError, Connection, Retry, TopicPartition, check_text, lock};
+use crate::produce_frame::TOPIC_ID_FROM;
+use crate::{
+    Client, ClientError, Connection, Retry, TopicPartition, check_text, is_same_topic, lock,
+};
 
 /// Later versions add partitions to a transaction implicitly (KIP-890), which not every broker
 /// supports.
@@ -49,6 +52,8 @@ pub(super) struct Delivery {
     pub(super) client: Arc<Client>,
     /// The request template, without batches.
     pub(super) request: ProduceRequest,
+    /// The id of the topic of all batches, or nil if they go by name. A transaction has none.
+    pub(super) topic_id: Uuid,
     /// Whether a batch is sent again although it may have been written.
     pub(super) resends: bool,
     pub(super) feedback: Arc<Mutex<Feedback>>,
@@ -75,6 +80,14 @@ impl Delivery {
             retry.after_if(error, true).await?;
         }
         Ok(())
+    }
+
+    fn version_max(&self) -> i16 {
+        if self.topic_id.is_nil() {
+            PRODUCE_VERSION
+        } else {
+            TOPIC_ID_FROM
+        }
     }
 
     fn may_retry(&self, error: &ClientError) -> bool {
@@ -113,6 +126,13 @@ impl Delivery {
         let mut creation = Retry::within(self.client.timeout().min(CREATION_TIMEOUT));
         loop {
             match self.client.topic(&partition.topic).await {
+                Ok(topic) if !is_same_topic(self.topic_id, topic.id) => {
+                    return Err(ClientError::Kafka {
+                        subject: format!("cannot write to {partition}"),
+                        code: ErrorCode::UnknownTopicOrPartition,
+                        message: Some("the topic was deleted and created again".to_owned()),
+                    });
+                }
                 Ok(topic) => return Ok(topic.leader(partition.partition)?.0),
                 // Not every broker knows a new topic at once.
                 Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
@@ -147,7 +167,7 @@ impl Delivery {
         queues: &mut Queues,
     ) -> Result<(), ClientError> {
         let (request, partitions) = self.next_request(queues);
-        let sent = connection.send_oneway(&request, PRODUCE_VERSION);
+        let sent = connection.send_oneway(&request, self.version_max());
         sent.await?;
         for partition in partitions {
             self.acknowledge(queues, partition, None);
@@ -170,7 +190,7 @@ impl Delivery {
                 if partitions.is_empty() {
                     break;
                 }
-                let started = connection.start(&request, PRODUCE_VERSION).await?;
+                let started = connection.start(&request, self.version_max()).await?;
                 in_flight.push_back((started, partitions));
             }
             let Some((oldest, partitions)) = in_flight.pop_front() else {
@@ -196,8 +216,10 @@ impl Delivery {
                 if refused.contains(&partition) {
                     continue;
                 }
-                let entry = entries.get(&(&*partition.topic, partition.partition));
-                let entry = entry.copied();
+                // The response to a request with the topic's id has no name.
+                let entry = [&*partition.topic, ""]
+                    .into_iter()
+                    .find_map(|name| entries.get(&(name, partition.partition)).copied());
                 let Err(error) = check_entry(&partition, entry) else {
                     self.acknowledge(queues, partition, entry);
                     continue;
@@ -227,8 +249,8 @@ impl Delivery {
         let topic_data = by_topic(batches)
             .map(|(name, partition_data)| TopicProduceData {
                 name,
+                topic_id: self.topic_id,
                 partition_data,
-                ..Default::default()
             })
             .collect();
         let request = ProduceRequest {
@@ -293,10 +315,12 @@ fn check_entry(
     match ErrorCode::from_code(entry.error_code) {
         Some(ErrorCode::None | ErrorCode::DuplicateSequenceNumber) => Ok(()),
         // A leader learns of a new topic a moment after the metadata shows it.
-        Some(ErrorCode::UnknownTopicOrPartition) => Err(ClientError::NoLeader {
-            topic: partition.topic.to_string(),
-            partition: partition.partition,
-        }),
+        Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => {
+            Err(ClientError::NoLeader {
+                topic: partition.topic.to_string(),
+                partition: partition.partition,
+            })
+        }
         _ => {
             let record = entry.record_errors.first();
             let detail = record.and_then(|record| record.batch_index_error_message.as_ref());

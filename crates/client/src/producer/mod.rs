@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_model::batch::{BatchHeader, ProducerStamp};
-use thalweg_model::{ErrorCode, ProducerEpoch, ProducerId};
+use thalweg_model::{ErrorCode, ProducerEpoch, ProducerId, Uuid};
 use thalweg_wire::messages::{InitProducerIdRequest, ProduceRequest};
 use tokio::time::{Instant, sleep_until};
 
@@ -20,7 +20,7 @@ pub use batch::{Batch, BatchWriter};
 pub use delivery::Receipt;
 pub use options::{Acks, Idempotence, ProducerOptions};
 
-use crate::{Boxed, Client, ClientError, Offsets, Retry, TopicPartition, check, lock};
+use crate::{Boxed, Client, ClientError, Offsets, Retry, Topic, TopicPartition, check, lock};
 use batch::sequence_after;
 use delivery::{Delivery, Feedback};
 use queue::{Pipelining, Queue, Queues};
@@ -109,12 +109,22 @@ pub struct Producer {
     sequences: BTreeMap<TopicPartition, i32>,
     transaction: Option<Transaction>,
     must_abort: bool,
+    /// The id of its only topic, or nil.
+    topic_id: Uuid,
 }
 
 impl Producer {
     /// A producer without transactions.
     pub async fn idempotent(client: Arc<Client>) -> Result<Self, ProduceError> {
         Self::with_options(client, ProducerOptions::default()).await
+    }
+
+    /// An idempotent producer for this one topic. It fails rather than write to a later topic of the
+    /// same name. Before Kafka 4.1 the brokers cannot check that, so only its metadata does.
+    pub async fn bound_to(client: Arc<Client>, topic: &Topic) -> Result<Self, ProduceError> {
+        let mut producer = Self::idempotent(client).await?;
+        producer.topic_id = topic.id;
+        Ok(producer)
     }
 
     /// A producer without transactions. It sends no request yet unless it is idempotent.
@@ -149,6 +159,7 @@ impl Producer {
             sequences: BTreeMap::new(),
             transaction,
             must_abort: false,
+            topic_id: Uuid::default(),
         };
         producer.renew_identity().await?;
         Ok(producer)
@@ -258,6 +269,7 @@ impl Producer {
                     timeout_ms: self.client.timeout_ms(),
                     topic_data: Vec::new(),
                 },
+                topic_id: self.topic_id,
                 resends: self.options.idempotence != Idempotence::Disabled,
                 feedback: Arc::clone(&self.feedback),
             };

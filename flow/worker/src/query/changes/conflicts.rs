@@ -15,6 +15,7 @@ use flow_state::{Error, Result, clock};
 use thalweg_client::{
     Batch, Client, Fetcher, FetcherConfig, Offsets, Producer, Receipt, TopicPartition,
 };
+use thalweg_model::Uuid;
 
 use super::{Change, Failure};
 
@@ -25,6 +26,10 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE_MS_MAX: u64 = 200;
 
 pub(super) type Batches = Vec<(TopicPartition, Batch)>;
+
+async fn id_of(client: &Client, topic: &str) -> Result<Option<Uuid>> {
+    Ok(client.find_topic(topic).await?.map(|it| it.id))
+}
 
 /// Whether a key of the `own` batches has another record from `start` on, and before them.
 async fn is_overtaken(
@@ -82,6 +87,7 @@ impl Change {
         let _turn = lock.write().await;
         let (mut producer, started) = (None, clock::now());
         while started.elapsed() < RETRY_TIMEOUT {
+            let id = id_of(self.shared.catalog.client().await?, topic).await?;
             let seen = self.await_earlier_writes(topic).await?;
             let (result, batches) = attempt().await?;
             // The client may have canceled the statement meanwhile.
@@ -94,7 +100,10 @@ impl Change {
                 Some(writer) => writer,
                 None => producer.insert(self.producer_for(table).await?),
             };
-            if self.commit_unless_overtaken(writer, batches, &seen).await? {
+            if self
+                .commit_unless_overtaken(writer, batches, (topic, id), &seen)
+                .await?
+            {
                 self.await_own_writes(topic).await;
                 return Ok(result);
             }
@@ -132,11 +141,13 @@ impl Change {
             .map_err(Error::from)?)
     }
 
-    /// Writes all records or none, and returns which. The statement has seen the records before `seen`.
+    /// Writes all records or none, and returns which. The statement has seen the records before `seen`,
+    /// in the topic that had this name and id.
     async fn commit_unless_overtaken(
         &self,
         producer: &mut Producer,
         batches: Batches,
+        (topic, id): (&str, Option<Uuid>),
         seen: &Offsets,
     ) -> Result<bool> {
         let client = self.shared.catalog.client().await?;
@@ -152,7 +163,8 @@ impl Change {
                     return Ok(false);
                 }
             }
-            Ok(true)
+            // Batches go by name, so after a DROP and a CREATE they are in another table.
+            Ok(id_of(client, topic).await? == id)
         };
         let is_first = tokio::time::timeout(TRANSACTION_TIMEOUT, write).await.unwrap_or_else(|_| {
             Err(Error::from("an open transaction or a slow broker has held up the statement, so nothing was changed; try again, or change fewer rows".to_owned()))

@@ -1,14 +1,21 @@
-//! `INSERT … VALUES`, which runs in this process as a job without stored state.
+//! `INSERT … VALUES`, which runs in this process as a job without stored state. For a table of
+//! `CREATE TABLE`, that job only computes the rows.
+
+use std::sync::Arc;
 
 use flow_kafka::table as kafka;
-use flow_plan::Column;
+use flow_model::Value;
+use flow_plan::{Column, Table};
 use flow_query::{Error, Insertion};
 use flow_runtime::catalog;
 use flow_runtime::runner::RunningJob;
 use flow_sql::NewRows;
 use flow_state::Result;
+use thalweg_client::{Producer, Topic};
 use thalweg_model::acl::Operation;
 
+use super::modify::stored_table;
+use super::proposed::dropped;
 use super::{Change, Failure, Needs, Origin, confine};
 
 impl Change {
@@ -44,10 +51,19 @@ impl Change {
             .await?;
         }
 
+        let mut own_table = None;
         if !rows.is_declared {
-            let table = &job.plan.sinks[0].table;
+            let (table, client) = (
+                &job.plan.sinks[0].table,
+                self.shared.catalog.client().await?,
+            );
             let topic = table.options.required("topic").map_err(Error::invalid)?;
-            let (_, tables) = catalog::readable(self.shared.catalog.client().await?).await?;
+            // In this order, a write to that topic succeeds only if the definition is its own.
+            let found = client
+                .find_topic(topic)
+                .await
+                .map_err(flow_state::Error::from)?;
+            let (_, tables) = catalog::readable(client).await?;
             let mut results = tables
                 .iter()
                 .filter(|it| !it.is_standalone && it.published.owns_topic());
@@ -58,10 +74,18 @@ impl Change {
             let own = tables
                 .iter()
                 .find(|it| it.is_standalone && it.name == topic);
-            if let Some(own) = own.filter(|_| !table.primary_key.is_empty()) {
+            // `INSERT INTO topics.t` writes records, also if `t` is a table.
+            let is_table = table.options.get(flow_sql::ROW_PER_RECORD).is_none();
+            if is_table
+                && !tables
+                    .iter()
+                    .any(|it| it.is_standalone && it.name == table.name)
+            {
+                return Err(dropped(&table.name).into());
+            } else if let Some(own) = own.filter(|_| !table.primary_key.is_empty()) {
                 return self
                     .insert_keyed(
-                        job,
+                        &job.plan,
                         (&own.job, &own.name),
                         rows.on_conflict.as_deref(),
                         rows.zone,
@@ -81,12 +105,16 @@ impl Change {
                 Vec::new(),
                 rows.on_conflict.as_deref(),
             )?;
-            // The table may be dropped meanwhile.
-            let sink = &mut std::sync::Arc::make_mut(&mut job.plan).sinks[0].table;
-            sink.options.set(kafka::NEEDS_TOPIC, "true");
-            if own.is_some() {
-                kafka::registry::reuse_schemas(&mut sink.options);
+            if let Some(own) = own.filter(|_| is_table) {
+                let found = found.ok_or_else(|| dropped(topic))?;
+                let (table, proposed) = (stored_table(own)?, self.compute_values(&job.plan).await?);
+                own_table = Some((proposed.rows_for(&table)?, table, found));
             }
+            // The topic may be deleted meanwhile.
+            Arc::make_mut(&mut job.plan).sinks[0]
+                .table
+                .options
+                .set(kafka::NEEDS_TOPIC, "true");
         }
 
         let sink = &job.plan.sinks[0].table;
@@ -95,13 +123,19 @@ impl Change {
         let topic = topic.map(str::to_owned);
         let table = self.shared.cached.turns.of_table(&sink.name);
         let _turn = table.read().await;
-        let running = RunningJob::start(
-            None,
-            job.in_cluster(cluster),
-            self.shared.environment.clone(),
-        )?;
-        running.ended().await;
-        match running.status().error {
+        let error = match own_table {
+            Some((rows, table, topic)) => {
+                let appended = self.append(rows, &table, &topic).await;
+                appended.err().map(|it| it.to_string())
+            }
+            None => {
+                let job = job.in_cluster(cluster);
+                let running = RunningJob::start(None, job, self.shared.environment.clone())?;
+                running.ended().await;
+                running.status().error
+            }
+        };
+        match error {
             Some(error) => {
                 // The brokers blame the cluster if a producer may write no topic at all.
                 if let Some(needs) = needs
@@ -120,5 +154,16 @@ impl Change {
                 Ok(format!("INSERT 0 {}", rows.count))
             }
         }
+    }
+
+    /// Adds rows to a table of `CREATE TABLE` that has no key.
+    async fn append(&self, rows: Vec<Vec<Value>>, table: &Table, topic: &Topic) -> Result<()> {
+        let batches = self.records_of(table, rows)?;
+        let client = Arc::clone(self.shared.catalog.client().await?);
+        Producer::bound_to(client, topic)
+            .await?
+            .send(batches)
+            .await?;
+        Ok(())
     }
 }

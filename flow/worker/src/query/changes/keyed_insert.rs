@@ -2,31 +2,22 @@
 
 use std::collections::HashSet;
 
-use flow_connector_api::table::Sink;
-use flow_model::{Row, Value, Zone, codec};
+use flow_model::{Value, Zone, codec};
 use flow_plan::{Column, Plan};
 use flow_query::Insertion;
-use flow_runtime::job::Job;
 use flow_sql::Length;
-use flow_state::epoch::Epoch;
 use futures::TryStreamExt;
 use thalweg_model::acl::Operation;
-use tokio::task::block_in_place;
 
 use super::conflicts::Batches;
+use super::proposed::Proposed;
 use super::{Change, Failure, Needs};
 
-/// The rows of a statement, and the names of their columns.
-struct Proposed {
-    columns: Vec<String>,
-    rows: Vec<Row>,
-}
-
 impl Change {
-    /// `job` computes the rows, and `table` has the schema and the name of their table.
+    /// `plan` computes the rows, and `table` has the schema and the name of their table.
     pub(super) async fn insert_keyed(
         &self,
-        job: Job,
+        plan: &Plan,
         table: (&str, &str),
         on_conflict: Option<&str>,
         zone: Zone,
@@ -34,17 +25,7 @@ impl Change {
         let name = table.1;
         self.require(Needs::of("Insert", name).topic(&[Operation::Read, Operation::Write], name))
             .await?;
-        let columns = job.plan.sinks[0]
-            .table
-            .columns
-            .iter()
-            .map(|it| it.name.clone());
-        let mut proposed = Proposed {
-            columns: columns.collect(),
-            rows: Vec::new(),
-        };
-        self.compute(Plan::clone(&job.plan), |rows| proposed.rows.extend(rows))
-            .await?;
+        let proposed = self.compute_values(plan).await?;
         let attempt = async || {
             self.inserted_records(&proposed, table, on_conflict, zone)
                 .await
@@ -71,19 +52,7 @@ impl Change {
             on_conflict,
         )?;
 
-        // The table may have gained columns since the statement was planned.
-        let places = Vec::from_iter(
-            fields
-                .iter()
-                .map(|field| proposed.columns.iter().position(|it| *it == field.name)),
-        );
-        let rows = Vec::from_iter(proposed.rows.iter().map(|row| {
-            Vec::from_iter(
-                places
-                    .iter()
-                    .map(|at| at.map_or(Value::Null, |at| row.values[at].clone())),
-            )
-        }));
+        let rows = proposed.rows_for(&table)?;
         let lengths = Vec::from_iter(
             fields
                 .iter()
@@ -127,15 +96,11 @@ impl Change {
                 insertion.check_conflict(&row, is_repeated)?;
                 conflicting.push(comparable);
             } else {
-                added.push(Row::insert(row));
+                added.push(row);
             }
         }
 
-        let (mut count, mut sink, mut epoch) =
-            (added.len(), self.open_sink(&table)?, Epoch::default());
-        block_in_place(|| sink.write(added))?;
-        sink.flush(&mut epoch)?;
-        let mut batches = Vec::from_iter(epoch.batches.into_iter().flat_map(|it| it.1));
+        let (mut count, mut batches) = (added.len(), self.records_of(&table, added)?);
         for update in insertion.updates(&conflicting)? {
             let (changed, records) = self.new_records(&update, (schema, name), zone).await?;
             count += changed;

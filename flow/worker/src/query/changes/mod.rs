@@ -14,6 +14,7 @@ mod keyed_insert;
 mod modify;
 pub(super) mod needs;
 pub(super) mod own_topics;
+mod proposed;
 mod trial;
 mod usage;
 mod view;

@@ -7,6 +7,7 @@ use flow_kafka::table::{self as kafka, KafkaConnector, KafkaSink, registry};
 use flow_model::{Kind, Row, SourceType, Value, Zone, codec};
 use flow_plan::{Column, Table};
 use flow_query::{Error, Modification};
+use flow_runtime::catalog::JobTableEntry;
 use flow_sql::Length;
 use flow_state::Result;
 use flow_state::epoch::Epoch;
@@ -64,6 +65,19 @@ fn check_row(table: &Table, row: &[Value], old_key: &[Value]) -> Result<(), Erro
         ))),
         None => Ok(()),
     }
+}
+
+/// Returns a table of `CREATE TABLE` without its metadata columns.
+pub(super) fn stored_table(entry: &JobTableEntry) -> Result<Table> {
+    let mut table = entry.published.to_table(&entry.name)?;
+    for at in &mut table.primary_key {
+        *at = table.columns[..*at]
+            .iter()
+            .filter(|it| it.metadata.is_none())
+            .count();
+    }
+    table.columns.retain(|it| it.metadata.is_none());
+    Ok(table)
 }
 
 fn verb_of(statement: &Modification) -> (&'static str, Kind) {
@@ -188,26 +202,18 @@ impl Change {
         schema: &str,
         name: &str,
     ) -> Result<(Table, BTreeMap<String, String>)> {
-        let entry = self
-            .own_table(verb, name)
-            .await?
-            .filter(|it| it.job == schema);
-        let entry = entry.ok_or_else(|| {
-            format!(
+        let entry = self.own_table(verb, name).await?;
+        let entry = entry.ok_or_else(|| format!("table `{name}` does not exist"))?;
+        if entry.job != schema {
+            return Err(format!(
                 "{verb} is not supported for `{schema}.{name}`, which is no table of CREATE TABLE"
             )
-        })?;
-        let mut table = entry.published.to_table(name)?;
+            .into());
+        }
+        let table = stored_table(&entry)?;
         if table.primary_key.is_empty() {
             return Err(format!("{verb} is not supported for `{name}`, whose rows are records that never change; it needs a table with a PRIMARY KEY").into());
         }
-        for at in &mut table.primary_key {
-            *at = table.columns[..*at]
-                .iter()
-                .filter(|it| it.metadata.is_none())
-                .count();
-        }
-        table.columns.retain(|it| it.metadata.is_none());
         Ok((table, entry.published.source_types))
     }
 

@@ -122,10 +122,47 @@ fn statements_beside_a_drop_leave_the_name_usable() {
     assert_ne!(has_view, is_dropped);
 }
 
+/// Holds a shell's statement when it asks for the id of its schema, and runs `others` meanwhile.
+fn overtaken(cluster: &Cluster, statement: &str, others: &str) -> Process {
+    let port = cluster.broker.address.rsplit_once(':').unwrap().1;
+    let gate = Gate::before(port.parse().unwrap(), "schemaType");
+    let arguments = format!("sql -b 127.0.0.1:{} -e", gate.port);
+    let writer = Process::spawn(cluster.workspace.command(&arguments).arg(statement));
+    gate.wait();
+    cluster.psql(others).succeeds();
+    gate.open();
+    writer
+}
+
+#[test]
+fn a_writer_of_a_dropped_table_leaves_the_next_one_intact() {
+    let cluster = Cluster::start("");
+    let (insert, update) = ("INSERT INTO t VALUES (2, 'a')", "UPDATE t SET s = s || '!'");
+    for (key, statement, (s, value), outcome) in [
+        ("", insert, ("INT", "7"), Err("deleted and created again")),
+        ("PRIMARY KEY", insert, ("INT", "7"), Err("was dropped")),
+        ("PRIMARY KEY", insert, ("TEXT", "'7'"), Ok("1|7\n2|a\n")),
+        ("PRIMARY KEY", update, ("TEXT", "'7'"), Ok("1|7!\n")),
+    ] {
+        let create = |s: &str, value: &str| {
+            format!(
+                "DROP TABLE IF EXISTS t; CREATE TABLE t (n INT {key}, s {s}); INSERT INTO t VALUES (1, {value})"
+            )
+        };
+        cluster.psql(&create("TEXT", "'old'")).succeeds();
+        let writer = overtaken(&cluster, statement, &create(s, value));
+        match outcome {
+            Ok(_) => drop(writer.succeeds()),
+            Err(cause) => writer.fails_with(cause),
+        }
+        let rows = cluster.psql("SELECT * FROM t ORDER BY n").succeeds();
+        assert_eq!(rows, outcome.unwrap_or("1|7\n"), "{key} {statement}");
+    }
+}
+
 #[test]
 fn a_writer_that_a_drop_overtakes_leaves_no_subject() {
     let cluster = Cluster::start("");
-    let port = cluster.broker.address.rsplit_once(':').unwrap().1;
     let columns = "n INT, note VARCHAR(5), amount NUMERIC, at TIMESTAMPTZ";
     for (key, statement) in [
         ("", "INSERT INTO t (n) VALUES (2)"),
@@ -136,14 +173,7 @@ fn a_writer_that_a_drop_overtakes_leaves_no_subject() {
         let create = format!("CREATE TABLE t ({columns}{key}); INSERT INTO t (n) VALUES (1)");
         cluster.psql(&create).succeeds();
 
-        // The writer has found its topic, and is about to ask for the id of its schema.
-        let gate = Gate::before(port.parse().unwrap(), "schemaType");
-        let arguments = format!("sql -b 127.0.0.1:{} -e", gate.port);
-        let mut writer = Process::spawn(cluster.workspace.command(&arguments).arg(statement));
-        gate.wait();
-        cluster.psql("DROP TABLE t").succeeds();
-        gate.open();
-        writer.exit_code();
+        overtaken(&cluster, statement, "DROP TABLE t").exit_code();
 
         let subjects = cluster.subjects();
         assert!(!subjects.contains("t-"), "{statement}: {subjects}");
