@@ -12,11 +12,9 @@ use std::time::Duration;
 use flow_runtime::catalog::created::CreatedTopic;
 use flow_state::names::tables_topic;
 use flow_state::{Error, Result, clock};
-use thalweg_client::{
-    Batch, Client, Fetcher, FetcherConfig, Offsets, Producer, Receipt, TopicPartition,
-};
-use thalweg_model::Uuid;
+use thalweg_client::{Batch, Client, Fetcher, FetcherConfig, Producer, Receipt, TopicPartition};
 
+use super::visibility::Seen;
 use super::{Change, Failure};
 
 /// If a process dies while it writes, the table's readers wait for this long.
@@ -26,10 +24,6 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE_MS_MAX: u64 = 200;
 
 pub(super) type Batches = Vec<(TopicPartition, Batch)>;
-
-async fn id_of(client: &Client, topic: &str) -> Result<Option<Uuid>> {
-    Ok(client.find_topic(topic).await?.map(|it| it.id))
-}
 
 /// Whether a key of the `own` batches has another record from `start` on, and before them.
 async fn is_overtaken(
@@ -87,7 +81,6 @@ impl Change {
         let _turn = lock.write().await;
         let (mut producer, started) = (None, clock::now());
         while started.elapsed() < RETRY_TIMEOUT {
-            let id = id_of(self.shared.catalog.client().await?, topic).await?;
             let seen = self.await_earlier_writes(topic).await?;
             let (result, batches) = attempt().await?;
             // The client may have canceled the statement meanwhile.
@@ -101,7 +94,7 @@ impl Change {
                 None => producer.insert(self.producer_for(table).await?),
             };
             if self
-                .commit_unless_overtaken(writer, batches, (topic, id), &seen)
+                .commit_unless_overtaken(writer, batches, topic, &seen)
                 .await?
             {
                 self.await_own_writes(topic).await;
@@ -141,14 +134,13 @@ impl Change {
             .map_err(Error::from)?)
     }
 
-    /// Writes all records or none, and returns which. The statement has seen the records before `seen`,
-    /// in the topic that had this name and id.
+    /// Writes all records or none, and returns which. The statement has `seen` that much of `topic`.
     async fn commit_unless_overtaken(
         &self,
         producer: &mut Producer,
         batches: Batches,
-        (topic, id): (&str, Option<Uuid>),
-        seen: &Offsets,
+        topic: &str,
+        seen: &Seen,
     ) -> Result<bool> {
         let client = self.shared.catalog.client().await?;
         let mut partitions = BTreeMap::<_, Vec<_>>::new();
@@ -158,13 +150,13 @@ impl Change {
         let write = async {
             for (partition, batches) in partitions {
                 producer.send(batches).await?;
-                let start = seen.get(&partition).copied().unwrap_or(0);
+                let start = seen.ends.get(&partition).copied().unwrap_or(0);
                 if is_overtaken(client, &partition, start, &producer.take_receipts()).await? {
                     return Ok(false);
                 }
             }
             // Batches go by name, so after a DROP and a CREATE they are in another table.
-            Ok(id_of(client, topic).await? == id)
+            Ok(client.find_topic(topic).await?.map(|it| it.id) == seen.id)
         };
         let is_first = tokio::time::timeout(TRANSACTION_TIMEOUT, write).await.unwrap_or_else(|_| {
             Err(Error::from("an open transaction or a slow broker has held up the statement, so nothing was changed; try again, or change fewer rows".to_owned()))

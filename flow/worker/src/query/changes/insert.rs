@@ -58,11 +58,16 @@ impl Change {
                 self.shared.catalog.client().await?,
             );
             let topic = table.options.required("topic").map_err(Error::invalid)?;
-            // In this order, a write to that topic succeeds only if the definition is its own.
-            let found = client
-                .find_topic(topic)
-                .await
-                .map_err(flow_state::Error::from)?;
+            // `INSERT INTO topics.t` writes records, also if `t` is a table.
+            let is_table = table.options.get(flow_sql::ROW_PER_RECORD).is_none();
+            // For `append`. In this order, its write succeeds only if the definition is the topic's own.
+            let found = match is_table && table.primary_key.is_empty() {
+                true => client
+                    .find_topic(topic)
+                    .await
+                    .map_err(flow_state::Error::from)?,
+                false => None,
+            };
             let (_, tables) = catalog::readable(client).await?;
             let mut results = tables
                 .iter()
@@ -74,8 +79,6 @@ impl Change {
             let own = tables
                 .iter()
                 .find(|it| it.is_standalone && it.name == topic);
-            // `INSERT INTO topics.t` writes records, also if `t` is a table.
-            let is_table = table.options.get(flow_sql::ROW_PER_RECORD).is_none();
             if is_table
                 && !tables
                     .iter()

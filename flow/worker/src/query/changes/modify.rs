@@ -12,10 +12,10 @@ use flow_sql::Length;
 use flow_state::Result;
 use flow_state::epoch::Epoch;
 use futures::TryStreamExt;
-use thalweg_client::{Batch, TopicPartition};
 use thalweg_model::acl::Operation;
 use tokio::task::block_in_place;
 
+use super::conflicts::Batches;
 use super::{Change, Failure, Needs, earlier_records};
 
 /// The memory for the records and keys of one statement.
@@ -80,6 +80,13 @@ pub(super) fn stored_table(entry: &JobTableEntry) -> Result<Table> {
     Ok(table)
 }
 
+/// Returns the records that a sink has been given.
+pub(super) fn batches_of(mut sink: KafkaSink) -> Result<Batches> {
+    let mut epoch = Epoch::default();
+    sink.flush(&mut epoch)?;
+    Ok(epoch.batches.into_iter().flat_map(|it| it.1).collect())
+}
+
 fn verb_of(statement: &Modification) -> (&'static str, Kind) {
     if statement.deletes() {
         ("DELETE", Kind::Delete)
@@ -105,7 +112,7 @@ impl Change {
         statement: &Modification,
         (schema, name): (&str, &str),
         zone: Zone,
-    ) -> Result<(usize, Vec<(TopicPartition, Batch)>), Failure> {
+    ) -> Result<(usize, Batches), Failure> {
         let ((verb, kind), engine) = (verb_of(statement), &self.shared.engine);
         let (table, source_types) = self.keyed_table(verb, schema, name).await?;
         // The query must know each column that the new records will have.
@@ -187,12 +194,7 @@ impl Change {
                 })
         })?;
         check_size(sink.buffered_bytes() + key_bytes)?;
-        let mut epoch = Epoch::default();
-        sink.flush(&mut epoch)?;
-        Ok((
-            keys.len(),
-            epoch.batches.into_iter().flat_map(|it| it.1).collect(),
-        ))
+        Ok((keys.len(), batches_of(sink)?))
     }
 
     /// Returns the stored columns of a table whose rows can be replaced, and their source types.

@@ -5,11 +5,11 @@ use flow_model::{Row, Value};
 use flow_plan::{Plan, Table};
 use flow_query::Error;
 use flow_state::Result;
-use flow_state::epoch::Epoch;
 use tokio::task::block_in_place;
 
 use super::Change;
 use super::conflicts::Batches;
+use super::modify::batches_of;
 
 /// The rows of a statement, and the table for which it was planned.
 pub(super) struct Proposed {
@@ -53,9 +53,8 @@ impl Change {
 
     /// Returns the records that add rows to a table.
     pub(super) fn records_of(&self, table: &Table, rows: Vec<Vec<Value>>) -> Result<Batches> {
-        let (mut sink, mut epoch) = (self.open_sink(table)?, Epoch::default());
+        let mut sink = self.open_sink(table)?;
         block_in_place(|| sink.write(rows.into_iter().map(Row::insert).collect()))?;
-        sink.flush(&mut epoch)?;
-        Ok(epoch.batches.into_iter().flat_map(|it| it.1).collect())
+        batches_of(sink)
     }
 }
