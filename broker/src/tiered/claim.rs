@@ -1,9 +1,12 @@
-//! Tells a volume snapshot from its running original, although their files are identical.
+//! Tells a volume snapshot from its original, although their files are identical.
 //!
-//! A node that starts puts the object `claims/DIRECTORY_ID` into the bucket, and waits for two task
-//! intervals. An owner deletes its directory's claim once per interval. So a claim that survives
-//! makes the node the owner, and one that vanishes shows that the original is running.
+//! Once per task interval, an owner increases a counter in its data directory, and then in the object
+//! `claims/DIRECTORY_ID`. A snapshot keeps the count at which it was taken, say 7. If the object has 8 or
+//! more, or gets there within two intervals, the original has gone on without it.
 
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,60 +16,93 @@ use tokio::time::sleep;
 
 use super::bucket::{Bucket, BucketError};
 use super::digest::sha256;
+use super::ownership::{COUNTER, replace_file};
 use super::threads::Threads;
 use super::{TierError, Tiered};
 use crate::limits::TIER_CLAIM_MARGIN;
 
-const CONTENT: &[u8] = b"claim";
-
-/// The claim of one data directory.
+/// Both copies of a directory's count. Its methods block.
 #[derive(Debug)]
-pub(super) struct Claim {
-    name: String,
+struct Counts {
+    file: PathBuf,
+    object: String,
     bucket: Arc<Bucket>,
-    /// Behind long uploads, an owner would object too late.
-    thread: Threads,
 }
 
-impl Claim {
-    pub(super) fn new(directory: Uuid, bucket: Arc<Bucket>) -> Self {
-        Self {
-            name: format!("claims/{directory}"),
-            bucket,
-            thread: Threads::new("tiered-claim", 1),
-        }
+impl Counts {
+    fn unusable(&self, error: &io::Error) -> TierError {
+        TierError::Marker(format!("{}: {error}", self.file.display()))
     }
 
-    /// Runs requests about the claim, and returns whether they have found it.
-    async fn finds(
-        &self,
-        requests: fn(&Bucket, &str) -> Result<(), BucketError>,
-    ) -> Result<bool, TierError> {
-        let (bucket, name) = (Arc::clone(&self.bucket), self.name.clone());
-        match self.thread.run(move || requests(&bucket, &name)).await? {
-            Ok(()) => Ok(true),
-            Err(BucketError::Missing(_)) => Ok(false),
+    fn in_bucket(&self) -> Result<u64, TierError> {
+        match self.bucket.get(&self.object, 0..8) {
+            Ok(bytes) => {
+                bytes
+                    .try_into()
+                    .map(u64::from_be_bytes)
+                    .map_err(|_short| TierError::Damaged {
+                        name: self.object.clone(),
+                        reason: "it holds no count".to_owned(),
+                    })
+            }
+            Err(BucketError::Missing(_)) => Ok(0),
             Err(error @ BucketError::Failed { .. }) => Err(error.into()),
         }
     }
 
-    async fn survives(&self, interval: Duration) -> Result<bool, TierError> {
-        if !self.finds(put).await? {
-            return Ok(false);
+    fn own(&self) -> Result<u64, TierError> {
+        let mut bytes = [0; 8];
+        match File::open(&self.file).and_then(|mut it| it.read_exact(&mut bytes)) {
+            Ok(()) => Ok(u64::from_be_bytes(bytes)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => self.in_bucket(),
+            Err(error) => Err(self.unusable(&error)),
         }
-        sleep(interval.saturating_mul(2) + TIER_CLAIM_MARGIN).await;
-        self.finds(take).await
+    }
+
+    /// The file comes first, so that not even a power loss leaves the original behind the bucket.
+    fn increase(&self) -> Result<u64, TierError> {
+        let count = self.own()?.saturating_add(1);
+        let bytes = count.to_be_bytes();
+        replace_file(&self.file, |file| file.write_all(&bytes)).map_err(|it| self.unusable(&it))?;
+        let content = (&mut &bytes[..] as _, 8, &*sha256(&bytes));
+        self.bucket.store(&self.object, content, &bytes)?;
+        Ok(count)
     }
 }
 
-fn put(bucket: &Bucket, name: &str) -> Result<(), BucketError> {
-    let content = (&mut &*CONTENT as _, CONTENT.len() as u64, &*sha256(CONTENT));
-    bucket.store(name, content, CONTENT)
+/// The claim of one data directory.
+#[derive(Debug)]
+pub(super) struct Claim {
+    counts: Arc<Counts>,
+    /// Behind long uploads, an owner would count too late.
+    thread: Threads,
 }
 
-fn take(bucket: &Bucket, name: &str) -> Result<(), BucketError> {
-    bucket.get(name, 0..1)?;
-    bucket.remove(name)
+impl Claim {
+    pub(super) fn new(data: &Path, directory: Uuid, bucket: Arc<Bucket>) -> Self {
+        Self {
+            counts: Arc::new(Counts {
+                file: data.join(COUNTER),
+                object: format!("claims/{directory}"),
+                bucket,
+            }),
+            thread: Threads::new("tiered-claim", 1),
+        }
+    }
+
+    async fn run(&self, step: fn(&Counts) -> Result<u64, TierError>) -> Result<u64, TierError> {
+        let counts = Arc::clone(&self.counts);
+        self.thread.run(move || step(&counts)).await?
+    }
+
+    async fn is_newest(&self, interval: Duration) -> Result<bool, TierError> {
+        let own = self.run(Counts::own).await?;
+        if self.run(Counts::in_bucket).await? > own {
+            return Ok(false);
+        }
+        sleep(interval.saturating_mul(2) + TIER_CLAIM_MARGIN).await;
+        Ok(self.run(Counts::in_bucket).await? <= own)
+    }
 }
 
 impl Tiered {
@@ -82,33 +118,32 @@ impl Tiered {
         let Some(claim) = self.claim().filter(|_| self.ownership.needs_claim()) else {
             return;
         };
-        let interval = self.config.tier_interval();
-        let decided = async {
-            // One claim may fall to a late request of this node's previous process.
-            if claim.survives(interval).await? || claim.survives(interval).await? {
-                self.ownership.confirm();
-                self.claim_errors.recovered();
-                return Ok(());
+        let decided = claim.is_newest(self.config.tier_interval()).await;
+        let decided = decided.and_then(|is_newest| {
+            if !is_newest {
+                return self.ownership.renounce();
             }
-            self.ownership.renounce()
-        };
-        if let Err(error) = decided.await {
+            self.ownership.confirm();
+            self.claim_errors.recovered();
+            Ok(())
+        });
+        if let Err(error) = decided {
             self.counts.failed_copies.increment();
             self.claim_errors.warn("cannot claim the bucket", &error);
         }
     }
 }
 
-/// Refuses the claims of snapshots while this node is the owner.
-pub(super) async fn objection_loop(tiered: Rc<Tiered>) {
+/// Keeps the count of an owner ahead of its snapshots.
+pub(super) async fn counting_loop(tiered: Rc<Tiered>) {
     loop {
         sleep(tiered.config.tier_interval()).await;
-        // Uploads and deletions report an outage of the bucket.
         if let Some(claim) = tiered.claim()
             && tiered.ownership.require().is_ok()
-            && claim.finds(take).await.is_ok_and(|is_found| is_found)
+            && let Err(error) = claim.run(Counts::increase).await
         {
-            tracing::info!("a snapshot of this data directory runs, and only reads the bucket");
+            // Uploads and deletions report an outage of the bucket.
+            tracing::debug!("cannot renew the claim on the bucket: {error}");
         }
     }
 }

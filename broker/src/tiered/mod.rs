@@ -76,9 +76,7 @@ pub(crate) enum TierError {
         "this data directory is a copy and only reads the bucket. If the original will never run on this bucket and prefix again, delete {0} to make this node the owner (docs/reference/tiered-storage.md)"
     )]
     NotOwner(String),
-    #[error(
-        "this node only reads the bucket until it has put a claim there, which shows that it is no snapshot"
-    )]
+    #[error("this node only reads the bucket until its claim there shows that it is no snapshot")]
     Unclaimed,
     #[error("this node only reads the bucket until it can read or create {0}")]
     Marker(String),
@@ -226,7 +224,9 @@ impl Tiered {
             partitions: Rc::clone(partitions),
             cluster: Rc::clone(cluster),
 
-            claim: bucket.clone().map(|bucket| Claim::new(directory, bucket)),
+            claim: bucket
+                .clone()
+                .map(|bucket| Claim::new(data, directory, bucket)),
             bucket,
             ownership,
             upload_threads: Threads::new("tiered-copy", TIER_UPLOADS_AT_ONCE),
@@ -256,7 +256,7 @@ impl Tiered {
         spawn_background(shared_bucket::record_bucket_loop(Rc::clone(self)));
         if self.bucket.is_some() {
             spawn_background(topic_removal::removal_loop(Rc::clone(self)));
-            spawn_background(claim::objection_loop(Rc::clone(self)));
+            spawn_background(claim::counting_loop(Rc::clone(self)));
         }
     }
 

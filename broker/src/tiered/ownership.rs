@@ -11,6 +11,8 @@ use super::TierError;
 use crate::storage::file_identity::FileIdentity;
 
 const MARKER: &str = "tiered-owner";
+/// The count of the claim. A new owner has no such file, and continues with the bucket's count.
+pub(super) const COUNTER: &str = "tiered-claim";
 
 /// Whether a data directory may upload and delete objects. Once it may, that holds until the
 /// process ends.
@@ -33,7 +35,7 @@ impl Ownership {
         matches!(self.require(), Err(TierError::Unclaimed))
     }
 
-    /// Records that the claim has survived.
+    /// Records that no other directory has gone on from this one.
     pub(super) fn confirm(&self) {
         self.is_owner.set(true);
     }
@@ -69,15 +71,29 @@ impl Ownership {
     }
 
     fn write_marker(&self) -> io::Result<()> {
-        let temporary = self.data.join(format!("{MARKER}.part"));
-        let mut file = File::create(&temporary)?;
-        let FileIdentity { inode, birth } = FileIdentity::of(&file)?;
-        let birth = birth.map(|birth| format!(" {birth}")).unwrap_or_default();
-        writeln!(file, "{inode}{birth}")?;
-        file.sync_all()?;
-        fs::rename(temporary, self.data.join(MARKER))?;
-        File::open(&self.data)?.sync_all()
+        match fs::remove_file(self.data.join(COUNTER)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(()) | Err(_) => {}
+        }
+        replace_file(&self.data.join(MARKER), |file| {
+            let FileIdentity { inode, birth } = FileIdentity::of(file)?;
+            let birth = birth.map(|birth| format!(" {birth}")).unwrap_or_default();
+            writeln!(file, "{inode}{birth}")
+        })
     }
+}
+
+/// Replaces a file of the data directory durably.
+pub(super) fn replace_file(
+    path: &Path,
+    fill: impl FnOnce(&mut File) -> io::Result<()>,
+) -> io::Result<()> {
+    let temporary = path.with_extension("part");
+    let mut file = File::create(&temporary)?;
+    fill(&mut file)?;
+    file.sync_all()?;
+    fs::rename(temporary, path)?;
+    File::open(path.parent().unwrap_or(path))?.sync_all()
 }
 
 /// The marker has the inode, and then the birth time if that was known.

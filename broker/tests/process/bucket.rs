@@ -10,7 +10,7 @@ use std::time::Duration;
 use base64ct::{Base64, Encoding};
 use ring::digest::{SHA256, digest};
 
-/// An owner asks for these objects all the time, so the counts of requests leave them out.
+/// An owner renews its object all the time, so the counts of requests and the lists of names leave these out.
 const CLAIMS: &str = "claims/";
 
 /// How the server handles requests.
@@ -161,7 +161,17 @@ impl Bucket {
     pub(crate) fn names(&self, suffix: &str) -> Vec<String> {
         let state = self.state();
         let names = state.objects.keys().filter(|name| name.ends_with(suffix));
-        names.cloned().collect()
+        names
+            .filter(|name| !name.contains(CLAIMS))
+            .cloned()
+            .collect()
+    }
+
+    /// The content of the only claim, if there is one.
+    pub(crate) fn claim(&self) -> Option<Vec<u8>> {
+        let state = self.state();
+        let found = state.objects.iter().find(|it| it.0.contains(CLAIMS));
+        found.map(|it| it.1.clone())
     }
 
     /// Names of all objects.
@@ -198,8 +208,9 @@ impl Bucket {
         let base_offsets =
             base_offsets.map(|entry| i64::from_be_bytes(entry[..8].try_into().unwrap()));
         let named: Vec<String> = base_offsets.map(|first| format!("/{first:020}.")).collect();
-        let mut others = state.objects.keys().filter(|name| !is_list(name));
-        state.objects.len() == named.len() + 1
+        let others = state.objects.keys();
+        let mut others = others.filter(|name| !is_list(name) && !name.contains(CLAIMS));
+        others.clone().count() == named.len()
             && others.all(|name| named.iter().any(|first| name.contains(first)))
     }
 

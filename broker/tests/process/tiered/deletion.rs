@@ -282,6 +282,43 @@ fn copied_directory_only_reads_the_bucket_until_made_owner() {
     assert_records(&mut restored.connect(), 0, 160);
 }
 
+/// In a snapshot, the marker still has the inode that it names.
+fn snapshot_of(broker: &Broker, dir: &TempDir) -> TempDir {
+    let copy = copy_of(broker, dir);
+    let marker = copy.path().join("tiered-owner");
+    let inode = std::os::unix::fs::MetadataExt::ino(&fs::metadata(&marker).unwrap());
+    fs::write(&marker, format!("{inode}\n")).unwrap();
+    copy
+}
+
+#[test]
+fn a_volume_snapshot_of_a_stopped_original_only_reads_the_bucket_until_made_owner() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    let broker = start(&dir, &bucket);
+    assert_eq!(create(&mut broker.connect(), SMALL), 0);
+    upload(&mut broker.connect(), 0, 80);
+    assert!(eventually(
+        || bucket.matches_manifest() && bucket.claim().is_some()
+    ));
+    let (objects, copy) = (bucket.all(), snapshot_of(&broker, &dir));
+    let count = fs::read(copy.path().join("tiered-claim")).ok();
+    assert!(eventually(|| bucket.claim() > count));
+    broker.kill();
+
+    let snapshot = start(&copy, &bucket);
+    run_ok(&snapshot, &["topic", "delete", TOPIC, "--yes"], b"");
+    let refusal = "from tiered storage; retrying: this data directory is a copy";
+    assert!(eventually(|| snapshot.log().contains(refusal)));
+    assert_eq!(bucket.all(), objects);
+
+    let broker = start(&dir, &bucket);
+    upload(&mut broker.connect(), 80, 120);
+    assert_records(&mut broker.connect(), 0, 120);
+    broker.kill();
+    make_owner(&copy);
+    assert!(eventually(|| bucket.all().is_empty()));
+}
+
 #[test]
 fn a_volume_snapshot_beside_its_original_only_reads_the_bucket() {
     let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
@@ -291,11 +328,7 @@ fn a_volume_snapshot_beside_its_original_only_reads_the_bucket() {
     assert!(eventually(|| bucket.matches_manifest()));
     let objects = bucket.all();
 
-    // In a snapshot, the marker still has the inode that it names.
-    let copy = copy_of(&broker, &dir);
-    let marker = copy.path().join("tiered-owner");
-    let inode = std::os::unix::fs::MetadataExt::ino(&fs::metadata(&marker).unwrap());
-    fs::write(&marker, format!("{inode}\n")).unwrap();
+    let copy = snapshot_of(&broker, &dir);
     let assert_only_reads = |node: &Broker| {
         let refusal = "from tiered storage; retrying: this data directory is a copy";
         assert!(eventually(|| node.log().contains(refusal)));
