@@ -317,6 +317,7 @@ impl Cluster {
             traffic: previous
                 .map(|previous| Rc::clone(&previous.traffic))
                 .unwrap_or_default(),
+            last_definition: Default::default(),
         });
     }
 

@@ -1,6 +1,7 @@
 //! The lookup table of the hot paths: from a topic's name or id to its partitions' Raft groups and
 //! its validation rules.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use thalweg_log::GroupId;
 use thalweg_metadata::config::{
     RecordValidation, SubjectStrategy, TimestampType, TopicCompression, TopicConfig,
 };
-use thalweg_metadata::record::{EdgeBound, MirrorSet};
+use thalweg_metadata::record::{EdgeBound, MirrorSet, Text};
 use thalweg_metadata::start::WhenFull;
 use thalweg_model::compression::{Compression, Level};
 use thalweg_model::{ErrorCode, Timestamp, Uuid};
@@ -35,6 +36,8 @@ pub(crate) struct TopicRoute {
     /// Set if this node forwards it to a core.
     pub(crate) forwarded: Option<WhenFull>,
     pub(crate) traffic: Rc<Traffic>,
+    /// The definition that a fetch has last parsed, and whether the topic then served only committed records.
+    pub(crate) last_definition: RefCell<Option<(Text, bool)>>,
 }
 
 /// The topic settings that a batch is validated against.

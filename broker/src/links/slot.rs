@@ -114,7 +114,7 @@ impl RequestedPartition {
     }
 }
 
-/// A request of a `read_uncommitted` consumer, without a session.
+/// A request for every batch, without a session.
 pub(super) fn request(
     requested: &BTreeMap<Key, RequestedPartition>,
     max_bytes: i32,
@@ -142,6 +142,7 @@ pub(super) fn request(
         min_bytes: 1,
         max_bytes,
         session_epoch: -1,
+        every_batch: true,
         topics: topics.collect(),
         ..FetchRequest::default()
     }

@@ -32,6 +32,14 @@ pub(crate) fn length(piece: &Piece) -> usize {
     }
 }
 
+/// The reverse of [`from_read`].
+pub(crate) fn into_read(piece: Piece) -> thalweg_replica::Piece<RealDisk> {
+    match piece {
+        Piece::Bytes(bytes) => thalweg_replica::Piece::Bytes(bytes),
+        Piece::Extent(extent) => thalweg_replica::Piece::Extent(extent.0),
+    }
+}
+
 /// Converts a piece of a partition read.
 pub(crate) fn from_read(piece: thalweg_replica::Piece<RealDisk>) -> Piece {
     match piece {

@@ -89,8 +89,8 @@ pub(crate) struct Acquirer<'a> {
 pub(crate) struct Acquisition {
     pub(crate) records: Bytes,
     pub(crate) acquired: Vec<Acquired>,
-    /// If there were none, the log and the offset at which to wait for more.
-    pub(crate) awaited: Option<(LogId, i64)>,
+    /// If there were none, the log, the offset and the isolation level at which to wait for more.
+    pub(crate) awaited: Option<(LogId, i64, Isolation)>,
     /// When the next lock of another member expires.
     pub(crate) unlock: Option<Tick>,
 }
@@ -183,13 +183,14 @@ impl Shares {
         }
 
         let partition = &mut loaded.partition;
+        let isolation = self.reader.isolation(&route, acquirer.settings.isolation);
         let mut acquisition = Acquisition::default();
         for _ in 0..READS_MAX {
             let Some(from) = partition.next_read(rules) else {
                 break;
             };
-            acquisition.awaited = Some((loaded.log, from));
-            let end = readable(&marks, acquirer.settings.isolation);
+            acquisition.awaited = Some((loaded.log, from, isolation));
+            let end = readable(&marks, isolation);
             if from >= end {
                 break;
             }
@@ -489,7 +490,7 @@ async fn read_batches(
     if is_private(route) {
         return Err(ErrorCode::TopicAuthorizationFailed);
     }
-    let isolation = acquirer.settings.isolation;
+    let isolation = shares.reader.isolation(route, acquirer.settings.isolation);
     let mut cursor = Cursor::new(route, key.partition, Offset::new(from), isolation)?;
     let bytes_max = acquirer.bytes_max.min(SHARE_FETCH_BYTES_MAX);
     let batches = cursor.read(&shares.reader, bytes_max).await;

@@ -36,6 +36,8 @@ pub struct FetchRequest {
     pub rack_id: Str,
     /// Versions 12+, tag 20000.
     pub only_removals: bool,
+    /// Versions 12+, tag 20001.
+    pub every_batch: bool,
 }
 
 impl Default for FetchRequest {
@@ -54,6 +56,7 @@ impl Default for FetchRequest {
             forgotten_topics_data: Vec::new(),
             rack_id: Str::default(),
             only_removals: false,
+            every_batch: false,
         }
     }
 }
@@ -84,12 +87,14 @@ impl Element for FetchRequest {
                 Str::default()
             },
             only_removals: false,
+            every_batch: false,
         };
         d.tagged_fields(|d, tag| {
             match tag {
                 0 => m.cluster_id = d.nullable_string()?,
                 1 if version >= 15 => m.replica_state = ReplicaState::read(d, version)?,
                 20000 => m.only_removals = d.bool()?,
+                20001 => m.every_batch = d.bool()?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -132,6 +137,11 @@ impl Element for FetchRequest {
             if self.only_removals {
                 t.field(20000, |e| {
                     e.bool(self.only_removals);
+                });
+            }
+            if self.every_batch {
+                t.field(20001, |e| {
+                    e.bool(self.every_batch);
                 });
             }
         });

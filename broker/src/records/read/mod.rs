@@ -3,6 +3,7 @@
 //! [`Reader::fetch`] returns byte ranges without waiting or decoding. A [`cursor::Cursor`] returns
 //! decoded batches.
 
+mod committed_only;
 pub(crate) mod cursor;
 mod error;
 pub(crate) mod fetch;

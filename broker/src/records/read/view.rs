@@ -284,34 +284,9 @@ impl ViewReader {
         Ok(aborted?)
     }
 
-    /// A control batch at the last scanned offset, if the reader advanced and no record passed.
-    /// Consumers skip it as they skip a transaction marker, and so reach the end.
+    /// Returns a [marker](progress_marker), if the reader advanced and no record passed.
     pub(crate) fn progress_marker(&self) -> Option<Bytes> {
-        /// Version 0, type COMMIT: unlike ABORT, it ends nothing in a consumer.
-        const KEY: [u8; 4] = [0, 0, 0, 1];
-        /// In a batch's header, outside of its checksum.
-        const LEADER_EPOCH: Range<usize> = 12..16;
-        if !self.batches.is_empty() || self.next <= self.from {
-            return None;
-        }
-
-        let mut builder = BatchBuilder::new(BatchOptions {
-            control: true,
-            ..BatchOptions::default()
-        });
-        builder.push(&NewRecord {
-            timestamp: Timestamp(0),
-            key: Some(&KEY),
-            value: Some(&[0; 6]),
-            headers: &[],
-        });
-
-        let batch = builder.finish().expect("no codec is involved");
-        let batch = batch.assign(Offset::new(self.next.value() - 1), LeaderEpoch::ZERO);
-        let mut bytes = BytesMut::from(&batch.bytes()[..]);
-        // With a wrong epoch, the consumer would detect a truncation.
-        bytes[LEADER_EPOCH].copy_from_slice(&LeaderEpoch::to_wire(None).to_be_bytes());
-        Some(bytes.freeze())
+        (self.batches.is_empty() && self.next > self.from).then(|| progress_marker(self.next))
     }
 
     /// Returns the batches. The last one is extended to the end of the scanned range.
@@ -476,6 +451,32 @@ fn check_owner(reader: &Reader, view: &str) -> Result<(), ReadError> {
         owner: principal.to_owned(),
         topic: source.name.to_string(),
     })
+}
+
+/// A control batch at the offset before `next`. Consumers skip it as they skip a transaction marker, and
+/// so continue at `next`.
+pub(super) fn progress_marker(next: Offset) -> Bytes {
+    /// Version 0, type COMMIT: unlike ABORT, it ends nothing in a consumer.
+    const KEY: [u8; 4] = [0, 0, 0, 1];
+    /// In a batch's header, outside of its checksum.
+    const LEADER_EPOCH: Range<usize> = 12..16;
+    let mut builder = BatchBuilder::new(BatchOptions {
+        control: true,
+        ..BatchOptions::default()
+    });
+    builder.push(&NewRecord {
+        timestamp: Timestamp(0),
+        key: Some(&KEY),
+        value: Some(&[0; 6]),
+        headers: &[],
+    });
+
+    let batch = builder.finish().expect("no codec is involved");
+    let batch = batch.assign(Offset::new(next.value() - 1), LeaderEpoch::ZERO);
+    let mut bytes = BytesMut::from(&batch.bytes()[..]);
+    // With a wrong epoch, the consumer would detect a truncation.
+    bytes[LEADER_EPOCH].copy_from_slice(&LeaderEpoch::to_wire(None).to_be_bytes());
+    bytes.freeze()
 }
 
 /// Marks a range of a source as being scanned, so that other readers wait for the result.

@@ -146,6 +146,7 @@ pub struct Fetcher {
     /// Kept for the next poll when another partition of the same response failed.
     ready: Vec<Fetched>,
     waits_without_records: bool,
+    reads_every_batch: bool,
     /// When it has last returned anything, if it waits longer while it is idle.
     active_at: Option<Instant>,
 }
@@ -163,8 +164,15 @@ impl Fetcher {
             responses: 0,
             ready: Vec::new(),
             waits_without_records: false,
+            reads_every_batch: false,
             active_at: None,
         }
+    }
+
+    /// Without `read_committed`, it then also gets the open and aborted transactions of a table, which a
+    /// Thalweg broker otherwise withholds.
+    pub fn read_every_batch(&mut self) {
+        self.reads_every_batch = true;
     }
 
     /// Makes the fetcher request zero bytes when all partitions are at their end. A Thalweg broker
@@ -370,6 +378,7 @@ impl Fetcher {
                 0
             },
             isolation_level: i8::from(self.config.read_committed),
+            every_batch: self.reads_every_batch,
             session_epoch: -1,
             topics: topics
                 .map(|(topic, partitions)| FetchTopic {

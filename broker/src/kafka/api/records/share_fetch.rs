@@ -208,14 +208,13 @@ impl ShareFetch {
                 .iter()
                 .filter_map(|(_, acquisition)| acquisition.as_ref().ok())
                 .collect();
-            let isolation = self.settings.isolation;
             let awaited: Vec<_> = acquisition
                 .iter()
                 .filter_map(|acquisition| acquisition.awaited)
                 .collect();
-            let mut has_more = awaited
-                .iter()
-                .map(|&(log, from)| self.kafka.shares.has_more_to_share(log, from, isolation));
+            let mut has_more = awaited.iter().map(|&(log, from, isolation)| {
+                self.kafka.shares.has_more_to_share(log, from, isolation)
+            });
             if has_more.any(|has_more| has_more) {
                 continue;
             }
@@ -223,9 +222,9 @@ impl ShareFetch {
                 .iter()
                 .filter_map(|acquisition| acquisition.unlock);
             let awaited = WaitCondition {
-                groups: awaited.into_iter().map(|(log, _)| log).collect(),
+                groups: awaited.into_iter().map(|it| it.0).collect(),
                 bytes: 1,
-                isolation,
+                isolation: self.settings.isolation,
                 deadline: unlocks.chain([deadline]).min().unwrap_or(deadline),
             };
             tokio::select! {

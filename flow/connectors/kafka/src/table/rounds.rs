@@ -125,6 +125,7 @@ impl Rounds {
                 partition_bytes_max: 1,
             };
             let mut fetcher = Fetcher::new(Arc::clone(&self.table.client), config);
+            fetcher.read_every_batch();
             fetcher.seek(partition.split.partition.clone(), offset);
             for fetched in self.table.context.runtime.block_on(fetcher.poll())? {
                 if let Some(batch) = fetched.batches.first() {

@@ -6,7 +6,7 @@
 //! the fetch waits for more data, a leader change or `max_wait_ms`. It reads up to the high
 //! watermark; `read_committed` reads up to the last stable offset and lists the aborted
 //! transactions in the response. With write caching, it first waits for the sync of the records that
-//! are already acknowledged.
+//! are already acknowledged. The topic of a table has only committed records for every client.
 //! - 7: sessions (KIP-227).
 //! - 9: leader epochs (KIP-320).
 //! - 11: a client that names its rack is redirected to a replica there if `replica.selector.class`
@@ -17,6 +17,7 @@
 //!
 //! The HTTP API requests zero bytes to wait for records without receiving them. With the tagged
 //! field `OnlyRemovals`, the worker gets what compaction has removed instead of records (ADR 0079).
+//! With `EveryBatch`, a link also gets the open and aborted transactions of a table.
 //!
 //! Not done: a replica id is ignored, so that no client sees more than a consumer.
 
@@ -159,7 +160,7 @@ fn handle(call: Call) -> Reply {
     }
     match fetch.assess(pass.found) {
         Ok(found)
-            if found.iter().any(PartitionRead::is_unverified)
+            if found.iter().any(PartitionRead::needs_preparation)
                 || !fetch.moved_partitions(&found).is_empty() =>
         {
             Reply::later(fetch.verify_and_finish(found))
@@ -191,6 +192,7 @@ fn encode(response: Fetched<FileExtent>, header: &RequestHeader) -> Outcome {
 struct Shortfall {
     groups: Vec<GroupId>,
     bytes_missing: usize,
+    isolation: Isolation,
     /// Records to download from the remote tier during the wait.
     downloads: Vec<TierReadRequest>,
     /// When to respond even without enough data.
@@ -200,10 +202,7 @@ struct Shortfall {
 impl Fetch {
     /// The partitions in which a reader of committed records has missed acknowledged ones.
     fn unsynced_ends(&self, pass: &Pass) -> Vec<(GroupId, Offset)> {
-        if self.limits.isolation == Isolation::Uncommitted {
-            return Vec::new();
-        }
-        let found = pass.found.iter();
+        let found = pass.found.iter().filter(|it| it.is_committed);
         found
             .filter_map(|it| it.unsynced_end(&self.kafka))
             .collect()
@@ -270,7 +269,16 @@ impl Fetch {
             deadline,
             groups,
             bytes_missing: self.bytes_min - bytes,
+            isolation: self.awaited_isolation(&found),
         })
+    }
+
+    /// The level at which new records end the wait. Idle partitions have their own watch.
+    fn awaited_isolation(&self, found: &[PartitionRead]) -> Isolation {
+        match !found.is_empty() && found.iter().all(|it| it.is_committed) {
+            true => Isolation::Committed,
+            false => self.limits.isolation,
+        }
     }
 
     /// The end of the wait. Remote tier reads get `remote.fetch.max.wait.ms`, even if the client's
@@ -322,14 +330,13 @@ impl Fetch {
         moved.collect()
     }
 
-    /// Before responding, verifies any stored records that have not been verified since startup.
+    /// Responds, after the work that cannot be done at once.
     async fn verify_and_finish(self, mut found: Vec<PartitionRead>) -> Outcome {
         if let Some(redirect) = await_leaders(&self.kafka, &self.moved_partitions(&found)).await {
             return redirect;
         }
         for found in &mut found {
-            found.apply_download_failure(&self.kafka);
-            found.verify(&self.kafka).await;
+            found.prepare(&self.kafka).await;
         }
         self.finish(found)
     }
@@ -338,7 +345,7 @@ impl Fetch {
         let awaited = WaitCondition {
             groups: shortfall.groups,
             bytes: shortfall.bytes_missing,
-            isolation: self.limits.isolation,
+            isolation: shortfall.isolation,
             deadline: shortfall.deadline,
         };
         let watch = self.idle.as_ref().map(|it| it.watch);

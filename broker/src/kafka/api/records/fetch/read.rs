@@ -20,7 +20,7 @@ use crate::kafka::KafkaApi;
 use crate::kafka::api::permission::Rights;
 use crate::limits::PARTITIONS_FROM_FILES_MAX;
 use crate::metrics::Traffic;
-use crate::net::piece::{FileExtent, from_read, memory};
+use crate::net::piece::{FileExtent, from_read, into_read, memory};
 use crate::partition::lookups::load;
 use crate::records::read::fetch::{FetchOutcome, PartitionFetch};
 use crate::records::read::is_private;
@@ -38,7 +38,10 @@ const PARTITIONS_PER_STEP: usize = 64;
 #[derive(Clone, Debug)]
 pub(super) struct Limits {
     pub(super) bytes_max: usize,
+    /// The level that the client has asked for.
     pub(super) isolation: Isolation,
+    /// The client copies the log, so that level also applies to a table.
+    every_batch: bool,
     by_id: bool,
     /// The client wants to know what compaction has removed, and no records.
     only_removals: bool,
@@ -62,11 +65,20 @@ impl Limits {
         Self {
             bytes_max,
             isolation,
+            every_batch: request.every_batch,
             by_id: version >= TOPIC_ID_FROM,
             only_removals: request.only_removals,
             rack: (!request.rack_id.is_empty()).then(|| request.rack_id.clone()),
             rights: None,
             has_sendfile: false,
+        }
+    }
+
+    /// Returns the level at which the fetch reads a topic.
+    pub(super) fn isolation_of(&self, kafka: &KafkaApi, route: &TopicRoute) -> Isolation {
+        match self.every_batch {
+            true => self.isolation,
+            false => kafka.reader.isolation(route, self.isolation),
         }
     }
 }
@@ -96,9 +108,61 @@ pub(super) struct PartitionRead {
     pub(super) download: Option<TierReadRequest>,
     /// The topic's traffic counters, if the topic exists.
     pub(super) traffic: Option<Rc<Traffic>>,
+    /// Whether it ends at the last stable offset.
+    pub(super) is_committed: bool,
+    /// The aborted transactions that the client would not skip by itself.
+    withheld: Vec<AbortedTxn>,
 }
 
 impl PartitionRead {
+    fn failed(partition: i32, error: ErrorCode) -> Self {
+        Self {
+            group: None,
+            partition: FetchedPartition::failed(partition, error.code()),
+            has_more: false,
+            download: None,
+            traffic: None,
+            is_committed: false,
+            withheld: Vec::new(),
+        }
+    }
+
+    /// Notes the aborted transactions of a committed read, for a client that has `asked` for this level.
+    pub(super) fn set_aborted(&mut self, transactions: Vec<AbortedTxn>, asked: Isolation) {
+        match asked {
+            Isolation::Committed => {
+                self.partition.aborted_transactions = Some(aborted(&transactions));
+            }
+            Isolation::Uncommitted => self.withheld = transactions,
+        }
+    }
+
+    /// Whether [`Self::prepare`] has anything to do.
+    pub(super) fn needs_preparation(&self) -> bool {
+        !self.withheld.is_empty() || self.unverified().next().is_some()
+    }
+
+    /// Makes the records ready to be sent.
+    pub(super) async fn prepare(&mut self, kafka: &KafkaApi) {
+        self.apply_download_failure(kafka);
+        self.verify(kafka).await;
+        let Some(group) = self.group.filter(|_| !self.withheld.is_empty()) else {
+            return;
+        };
+        let pieces = self.partition.records.drain(..).map(into_read).collect();
+        match kafka
+            .reader
+            .without_aborted(group, pieces, &self.withheld)
+            .await
+        {
+            Ok(kept) => self.partition.records = kept.into_iter().map(Piece::Bytes).collect(),
+            Err(error) => {
+                self.partition =
+                    FetchedPartition::failed(self.partition.index, error.code().code());
+            }
+        }
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.partition.records.iter().map(Piece::byte_len).sum()
     }
@@ -115,14 +179,9 @@ impl PartitionRead {
         extents.filter(|extent| extent.0.is_unverified())
     }
 
-    /// Whether it holds stored records that have not been verified since startup.
-    pub(super) fn is_unverified(&self) -> bool {
-        self.unverified().next().is_some()
-    }
-
-    /// Verifies those records on a thread that may block on the disk. If any are corrupt, the
-    /// client gets an error instead.
-    pub(super) async fn verify(&mut self, kafka: &KafkaApi) {
+    /// Verifies the stored records that have not been verified since startup, on a thread that may block on
+    /// the disk. If any are corrupt, the client gets an error instead.
+    async fn verify(&mut self, kafka: &KafkaApi) {
         let extents: Vec<_> = self.unverified().map(|extent| extent.0.clone()).collect();
         if extents.is_empty() || kafka.partitions.verify(self.group, extents).await {
             return;
@@ -133,7 +192,7 @@ impl PartitionRead {
 
     /// Reports a failed download as an error, so that the client retries. While a download is in
     /// flight, the client gets no records and no error.
-    pub(super) fn apply_download_failure(&mut self, kafka: &KafkaApi) {
+    fn apply_download_failure(&mut self, kafka: &KafkaApi) {
         let failure = self
             .download
             .and_then(|download| kafka.reader.download_failure(download));
@@ -298,16 +357,12 @@ impl Pass {
 }
 
 fn denied(requested: &RequestedPartition) -> PartitionRead {
-    let code = ErrorCode::TopicAuthorizationFailed.code();
-    let mut partition = FetchedPartition::failed(requested.partition.partition, code);
-    partition.aborted_transactions = Some(Vec::new());
-    PartitionRead {
-        group: None,
-        partition,
-        has_more: false,
-        download: None,
-        traffic: None,
-    }
+    let mut found = PartitionRead::failed(
+        requested.partition.partition,
+        ErrorCode::TopicAuthorizationFailed,
+    );
+    found.partition.aborted_transactions = Some(Vec::new());
+    found
 }
 
 fn read_partition(
@@ -319,11 +374,8 @@ fn read_partition(
     let request = &requested.partition;
     let route = route(kafka, requested, limits);
     let failed = |error: ErrorCode| PartitionRead {
-        group: None,
-        partition: FetchedPartition::failed(request.partition, error.code()),
-        has_more: false,
-        download: None,
         traffic: route.as_ref().map(|route| Rc::clone(&route.traffic)),
+        ..PartitionRead::failed(request.partition, error)
     };
     let unknown = |error: ErrorCode| {
         let mut found = failed(error);
@@ -366,7 +418,7 @@ fn read_partition(
             .bytes_left
             .min(usize::try_from(request.partition_max_bytes).unwrap_or(0)),
         at_least_one: pass.with_data == 0,
-        isolation: limits.isolation,
+        isolation: limits.isolation_of(kafka, route),
         leader_epoch: LeaderEpoch::from_wire(request.current_leader_epoch),
         last_fetched_epoch: LeaderEpoch::from_wire(request.last_fetched_epoch),
         rack: limits.rack.as_deref(),
@@ -375,7 +427,7 @@ fn read_partition(
     };
 
     Ok(match pass.attempts.run(|| kafka.reader.fetch(&fetch))? {
-        Ok(outcome) => from_outcome(&fetch, outcome),
+        Ok(outcome) => from_outcome(&fetch, outcome, limits.isolation),
         Err(error) => {
             if let AccessError::Log(cause) = &error {
                 tracing::error!(topic = %route.name, partition = request.partition, %cause,
@@ -399,47 +451,50 @@ fn removals(kafka: &KafkaApi, group: GroupId) -> Option<Removals> {
 }
 
 /// The result of a read in the form of the response.
-fn from_outcome(fetch: &PartitionFetch<'_>, outcome: FetchOutcome) -> PartitionRead {
-    let mut partition = FetchedPartition::failed(fetch.partition.0, 0);
-    let is_committed = fetch.isolation == Isolation::Committed;
-    let (mut has_more, mut download) = (false, None);
+fn from_outcome(
+    fetch: &PartitionFetch<'_>,
+    outcome: FetchOutcome,
+    asked: Isolation,
+) -> PartitionRead {
+    let mut found = PartitionRead {
+        group: Some(fetch.group),
+        partition: FetchedPartition::failed(fetch.partition.0, 0),
+        has_more: false,
+        download: None,
+        traffic: Some(Rc::clone(&fetch.route.traffic)),
+        is_committed: fetch.isolation == Isolation::Committed,
+        withheld: Vec::new(),
+    };
     let watermarks = match outcome {
         FetchOutcome::Records(read) => {
-            partition.aborted_transactions = is_committed.then(|| aborted(&read.aborted));
-            partition.records = read.pieces.into_iter().map(from_read).collect();
-            has_more = read.has_more;
+            found.set_aborted(read.aborted, asked);
+            found.partition.records = read.pieces.into_iter().map(from_read).collect();
+            found.has_more = read.has_more;
             read.marks
         }
         FetchOutcome::Download(watermarks, pending) => {
-            partition.aborted_transactions = is_committed.then(Vec::new);
-            download = Some(pending);
+            found.set_aborted(Vec::new(), asked);
+            found.download = Some(pending);
             watermarks
         }
         FetchOutcome::PreferredReplica(watermarks, broker) => {
-            partition.preferred_read_replica = Some(broker.0);
+            found.partition.preferred_read_replica = Some(broker.0);
             watermarks
         }
         FetchOutcome::Diverged(watermarks, epoch, end) => {
-            partition.diverging_epoch = Some(EpochEndOffset {
+            found.partition.diverging_epoch = Some(EpochEndOffset {
                 epoch: epoch.value(),
                 end_offset: end.value(),
             });
             watermarks
         }
     };
-
-    set_watermarks(&mut partition, &watermarks);
-    PartitionRead {
-        group: Some(fetch.group),
-        partition,
-        has_more,
-        download,
-        traffic: Some(Rc::clone(&fetch.route.traffic)),
-    }
+    set_watermarks(&mut found.partition, &watermarks);
+    found
 }
 
 /// Converts aborted transactions for the response.
-pub(super) fn aborted(transactions: &[AbortedTxn]) -> Vec<AbortedTransaction> {
+fn aborted(transactions: &[AbortedTxn]) -> Vec<AbortedTransaction> {
     let listed = transactions.iter().map(|txn| AbortedTransaction {
         producer_id: txn.producer.0,
         first_offset: txn.first.value(),

@@ -3,7 +3,6 @@
 
 use thalweg_model::acl::Operation;
 use thalweg_model::{ErrorCode, Offset};
-use thalweg_replica::Isolation;
 use thalweg_wire::fetch::Piece;
 
 use super::read::{self, PartitionRead};
@@ -88,6 +87,7 @@ impl Fetch {
             let shortfall = Shortfall {
                 groups,
                 bytes_missing: 1,
+                isolation: self.awaited_isolation(&found),
                 downloads: Vec::new(),
                 deadline: self.deadline,
             };
@@ -111,10 +111,11 @@ impl Fetch {
             }
             let group = route.group(requested.partition.partition)?;
             let from = Offset::from_wire(requested.partition.fetch_offset)?;
+            let isolation = self.limits.isolation_of(&self.kafka, &route);
             let reader = self
                 .kafka
                 .reader
-                .open_view(&route, group, from, self.limits.isolation)?;
+                .open_view(&route, group, from, isolation)?;
             Some((index, reader))
         });
         readers.collect()
@@ -127,22 +128,21 @@ impl Fetch {
         failed: &[(usize, ErrorCode)],
     ) -> Outcome {
         for (index, reader) in readers {
-            let partition = &mut found[index].partition;
+            let read = &mut found[index];
             // The ordinary read has already detected an out-of-range offset or a leader change.
-            if partition.error_code == 0 && partition.diverging_epoch.is_none() {
-                if self.limits.isolation == Isolation::Committed {
+            if read.partition.error_code == 0 && read.partition.diverging_epoch.is_none() {
+                if read.is_committed {
                     match reader.aborted(&self.kafka.reader).await {
-                        Ok(found) => {
-                            partition.aborted_transactions = Some(read::aborted(&found));
-                        }
+                        Ok(aborted) => read.set_aborted(aborted, self.limits.isolation),
                         Err(error) => {
                             // Without the aborted transactions, the consumer would accept aborted
                             // records.
-                            partition.error_code = error.code().code();
+                            read.partition.error_code = error.code().code();
                             continue;
                         }
                     }
                 }
+                let partition = &mut read.partition;
                 if let Some(marker) = reader.progress_marker() {
                     if self.header.version >= PROGRESS_MARKER_FROM {
                         partition.records = vec![Piece::Bytes(marker)];
