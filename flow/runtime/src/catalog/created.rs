@@ -7,10 +7,12 @@ use flow_kafka::table::registry;
 use flow_plan::Table;
 use flow_state::cluster::ClusterConfig;
 use flow_state::names::tables_topic;
-use flow_state::{Result, to_json};
+use flow_state::{Error, Result, to_json};
 use serde::{Deserialize, Serialize};
 use thalweg_client::tables::DEFINITION;
-use thalweg_client::{Batch, Client, NewTopic, Producer, Retry, Topic, TopicPartition, check_text};
+use thalweg_client::{
+    Client, NewTopic, OffsetAt, Producer, Retry, Topic, TopicPartition, check_text,
+};
 use thalweg_model::ErrorCode;
 use thalweg_model::compression::Compression;
 use thalweg_wire::messages::CreateTopicsRequest;
@@ -28,7 +30,7 @@ const SEGMENT_BYTES: usize = 1 << 20;
 pub struct CreatedTopic {
     /// The name of the topic.
     pub name: String,
-    /// Tells it from a later topic of the same name.
+    /// Tells it from a later topic of the same name. It is empty while the topic is being created.
     pub(crate) id: String,
     /// The subjects of its table that did not exist before.
     pub subjects: Vec<String>,
@@ -41,7 +43,8 @@ pub struct CreatedTopic {
     pub view: Option<StoredView>,
 }
 
-fn partition() -> TopicPartition {
+/// Returns the partition with the records.
+pub fn partition() -> TopicPartition {
     TopicPartition::new(tables_topic(), 0)
 }
 
@@ -52,17 +55,45 @@ pub(super) async fn read_all(client: &Arc<Client>) -> Result<BTreeMap<String, Cr
     Ok(map.keys().filter_map(entry).collect())
 }
 
-async fn write(client: &Arc<Client>, name: &str, value: Option<&[u8]>) -> Result<()> {
-    compacted::ensure_topic(client, tables_topic(), 1, SEGMENT_BYTES).await?;
-    if let Ok(configs) = client.topic_configs(tables_topic()).await {
-        compacted::check_policy(tables_topic(), &configs)?;
+/// Writes the topic with the records. Keys that are no names of topics are free for other uses.
+pub struct RecordWriter(Producer);
+
+impl RecordWriter {
+    /// Creates that topic if it is missing.
+    pub async fn open(client: &Arc<Client>) -> Result<Self> {
+        compacted::ensure_topic(client, tables_topic(), 1, SEGMENT_BYTES).await?;
+        if let Ok(configs) = client.topic_configs(tables_topic()).await {
+            compacted::check_policy(tables_topic(), &configs)?;
+        }
+        Ok(Self(Producer::idempotent(Arc::clone(client)).await?))
     }
-    let batches = compacted::batches(&partition(), [(name.as_bytes(), value)], Compression::None);
-    Producer::idempotent(Arc::clone(client))
-        .await?
-        .send(batches)
-        .await?;
-    Ok(())
+
+    /// Sets the values of keys at once, or removes them.
+    pub async fn write(&mut self, entries: &[(&str, Option<&[u8]>)]) -> Result<()> {
+        let entries = entries.iter().map(|(key, value)| (key.as_bytes(), *value));
+        self.0
+            .send(compacted::batches(&partition(), entries, Compression::None))
+            .await?;
+        Ok(())
+    }
+}
+
+/// Returns the key of the record that precedes the creation of a topic. If its process dies then, that
+/// record lets SQL delete or replace the topic while it is empty.
+fn key_of_unfinished(name: &str) -> String {
+    format!("/new/{name}")
+}
+
+async fn write_unfinished(client: &Arc<Client>, name: &str, value: Option<&[u8]>) -> Result<()> {
+    let mut writer = RecordWriter::open(client).await?;
+    writer.write(&[(&key_of_unfinished(name), value)]).await
+}
+
+async fn write(client: &Arc<Client>, name: &str, value: Option<&[u8]>) -> Result<()> {
+    let mut writer = RecordWriter::open(client).await?;
+    writer
+        .write(&[(name, value), (&key_of_unfinished(name), None)])
+        .await
 }
 
 /// Returns false if the topic exists, as it may if a producer has just auto-created it.
@@ -123,33 +154,65 @@ fn new_subjects(cluster: &ClusterConfig, table: &Table, topic: &str) -> Result<V
 impl CreatedTopic {
     /// Creates the topic of a table, unless it exists. The caller [stores](Self::store) the record.
     pub async fn create(
-        client: &Client,
+        client: &Arc<Client>,
         cluster: &ClusterConfig,
         table: &Table,
         topic: &NewTopic<'_>,
     ) -> Result<Option<Self>> {
-        if client.find_topic(topic.name).await?.is_some() {
-            return Ok(None);
+        if let Some(found) = client.find_topic(topic.name).await? {
+            match Self::find(client, &found).await {
+                Ok(Some(unfinished)) if unfinished.id.is_empty() => {
+                    unfinished.delete(client, cluster).await?
+                }
+                Ok(_) | Err(_) => return Ok(None),
+            }
         }
-        let subjects = new_subjects(cluster, table, topic.name)?;
-        if !create_exclusively(client, topic).await? {
-            return Ok(None);
-        }
-        Ok(Some(Self {
+        let mut record = Self {
             name: topic.name.to_owned(),
-            id: client.ensure_topic(topic).await?.id.to_string(),
-            subjects,
+            id: String::new(),
+            subjects: new_subjects(cluster, table, topic.name)?,
             table: None,
             watermark: None,
             view: None,
-        }))
+        };
+        // A job runs without the right to record its topic.
+        let is_announced = write_unfinished(client, topic.name, Some(&to_json(&record)))
+            .await
+            .is_ok();
+        let created = create_exclusively(client, topic).await;
+        if is_announced && !matches!(created, Ok(true) | Err(Error::Interrupted(_))) {
+            write_unfinished(client, topic.name, None).await?;
+        }
+        if !created? {
+            return Ok(None);
+        }
+        record.id = client.ensure_topic(topic).await?.id.to_string();
+        Ok(Some(record))
     }
 
     /// Returns the record of a topic, if SQL has created this very topic. Brokers without topic ids
     /// cannot prove that.
     pub async fn find(client: &Arc<Client>, topic: &Topic) -> Result<Option<Self>> {
-        let record = read_all(client).await?.remove(&topic.name);
-        Ok(record.filter(|it| it.id == topic.id.to_string() && topic.id != Default::default()))
+        if topic.id == Default::default() {
+            return Ok(None);
+        }
+        let mut all = read_all(client).await?;
+        let record = all
+            .remove(&topic.name)
+            .filter(|it| it.id == topic.id.to_string());
+        match all.remove(&key_of_unfinished(&topic.name)) {
+            Some(unfinished) if record.is_none() => {
+                let partitions = Vec::from_iter(topic.partitions.iter().map(|it| it.index));
+                let ends = client
+                    .list_offsets(&topic.name, &partitions, OffsetAt::Latest)
+                    .await?;
+                Ok(ends
+                    .values()
+                    .all(|end| *end == Some(0))
+                    .then_some(unfinished))
+            }
+            Some(_) | None => Ok(record),
+        }
     }
 
     /// Makes the record the definition of a table.
@@ -176,31 +239,6 @@ impl CreatedTopic {
     pub async fn store(&self, client: &Arc<Client>) -> Result<()> {
         write(client, &self.name, Some(&to_json(self))).await?;
         self.publish(client).await
-    }
-
-    /// Encodes the record, for a statement that replaces it in a transaction.
-    pub fn batches(&self) -> Vec<(TopicPartition, Batch)> {
-        compacted::batches(
-            &partition(),
-            [(self.name.as_bytes(), Some(&to_json(self)[..]))],
-            Compression::None,
-        )
-    }
-
-    /// Stores the definition of a committed record with the topic. That can overwrite the definition of
-    /// a later record, which it then stores again.
-    pub async fn publish_latest(mut self, client: &Arc<Client>) -> Result<()> {
-        // A table only ever gains columns.
-        let width = |it: &Self| Some(it.table.as_ref()?.to_table(&it.name).ok()?.columns.len());
-        loop {
-            self.publish(client).await?;
-            match read_all(client).await?.remove(&self.name) {
-                Some(latest) if latest.id != self.id || width(&latest) > width(&self) => {
-                    self = latest
-                }
-                _ => return Ok(()),
-            }
-        }
     }
 
     async fn publish(&self, client: &Client) -> Result<()> {

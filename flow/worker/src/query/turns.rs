@@ -1,4 +1,4 @@
-//! What keeps the concurrent statements of one process apart.
+//! What keeps the concurrent writes and queries of one process apart.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -14,8 +14,6 @@ const STREAMS_MAX: usize = 8;
 /// The locks of tables, and the slots of streaming queries.
 pub(super) struct Turns {
     tables: Mutex<BTreeMap<String, Arc<RwLock<()>>>>,
-    /// `DROP` has it alone, and the statements that create something share it. It is taken before a table's.
-    pub(super) drops: RwLock<()>,
     streams: Arc<Semaphore>,
     /// Makes its transactional ids differ from those of other processes.
     random: RandomState,
@@ -25,7 +23,6 @@ impl Default for Turns {
     fn default() -> Self {
         Self {
             tables: Mutex::default(),
-            drops: RwLock::default(),
             random: RandomState::new(),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
         }

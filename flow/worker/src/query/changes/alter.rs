@@ -18,8 +18,9 @@ impl Change {
             Needs::of("AlterTable", name).topic(&[Operation::Alter, Operation::Write], name),
         )
         .await?;
-        self.redefine(name, async || self.with_columns(&new).await)
-            .await?;
+        if let Some(record) = self.with_columns(&new).await? {
+            record.store(self.shared.catalog.client().await?).await?;
+        }
         Ok(TAG)
     }
 

@@ -1,5 +1,5 @@
-//! Keeps a statement that changes rows or a definition from overwriting a record that it has not seen. It
-//! writes in a transaction, and commits only if no other record of one of its keys lies before its own.
+//! Keeps a statement that changes rows from overwriting a record that it has not seen. It writes in a
+//! transaction, and commits only if no other record of one of its keys lies before its own.
 //!
 //! A statement waits for the earlier transactions of each partition, and takes the partitions in
 //! order. So among those that conflict, the first one commits.
@@ -9,8 +9,6 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use flow_runtime::catalog::created::CreatedTopic;
-use flow_state::names::tables_topic;
 use flow_state::{Error, Result, clock};
 use thalweg_client::{Batch, Client, Fetcher, FetcherConfig, Producer, Receipt, TopicPartition};
 
@@ -49,6 +47,7 @@ async fn is_overtaken(
             ..FetcherConfig::default()
         };
         let mut fetcher = Fetcher::new(Arc::clone(client), config);
+        fetcher.read_every_batch();
         fetcher.seek(partition.clone(), next);
         while next < end && !is_overtaken {
             for fetched in fetcher.poll().await? {
@@ -69,19 +68,18 @@ async fn is_overtaken(
 }
 
 impl Change {
-    /// Writes the records that `attempt` makes for a table from what is in `topic`. It starts over while
-    /// others write their keys.
+    /// Writes the records that `attempt` makes from the rows of a table. It starts over while others write
+    /// their keys.
     pub(super) async fn write_in_turn<T>(
         &self,
         table: &str,
-        topic: &str,
         attempt: impl AsyncFn() -> Result<(T, Batches), Failure>,
     ) -> Result<T, Failure> {
         let lock = self.shared.cached.turns.of_table(table);
         let _turn = lock.write().await;
         let (mut producer, started) = (None, clock::now());
         while started.elapsed() < RETRY_TIMEOUT {
-            let seen = self.await_earlier_writes(topic).await?;
+            let seen = self.await_earlier_writes(table).await?;
             let (result, batches) = attempt().await?;
             // The client may have canceled the statement meanwhile.
             if self.messages.is_closed() {
@@ -94,10 +92,10 @@ impl Change {
                 None => producer.insert(self.producer_for(table).await?),
             };
             if self
-                .commit_unless_overtaken(writer, batches, topic, &seen)
+                .commit_unless_overtaken(writer, batches, table, &seen)
                 .await?
             {
-                self.await_own_writes(topic).await;
+                self.await_own_writes(table).await;
                 return Ok(result);
             }
             let pause_ms = RandomState::new().hash_one(table) % PAUSE_MS_MAX;
@@ -106,32 +104,11 @@ impl Change {
         Err(flow_query::Error::conflict(format!("others keep changing `{table}`, so nothing was changed; try again, or change fewer rows")).into())
     }
 
-    /// Replaces the record of a table or a view by the one that `change` makes of it, if it makes one.
-    pub(super) async fn redefine(
-        &self,
-        name: &str,
-        change: impl AsyncFn() -> Result<Option<CreatedTopic>>,
-    ) -> Result<(), Failure> {
-        let attempt = async || {
-            let record = change().await?;
-            let batches = Vec::from_iter(record.iter().flat_map(CreatedTopic::batches));
-            Ok::<_, Failure>((record, batches))
-        };
-        if let Some(record) = self.write_in_turn(name, tables_topic(), attempt).await? {
-            record
-                .publish_latest(self.shared.catalog.client().await?)
-                .await?;
-        }
-        Ok(())
-    }
-
     /// Returns the producer of a statement that has the table's lock.
-    async fn producer_for(&self, table: &str) -> Result<Producer, Failure> {
+    pub(super) async fn producer_for(&self, table: &str) -> Result<Producer> {
         let client = Arc::clone(self.shared.catalog.client().await?);
         let id = self.shared.cached.turns.transactional_id(table);
-        Ok(Producer::transactional(client, &id, TRANSACTION_TIMEOUT)
-            .await
-            .map_err(Error::from)?)
+        Ok(Producer::transactional(client, &id, TRANSACTION_TIMEOUT).await?)
     }
 
     /// Writes all records or none, and returns which. The statement has `seen` that much of `topic`.
@@ -147,7 +124,7 @@ impl Change {
         for batch in batches {
             partitions.entry(batch.0.clone()).or_default().push(batch);
         }
-        let write = async {
+        let write = async |producer: &mut Producer| {
             for (partition, batches) in partitions {
                 producer.send(batches).await?;
                 let start = seen.ends.get(&partition).copied().unwrap_or(0);
@@ -158,21 +135,29 @@ impl Change {
             // Batches go by name, so after a DROP and a CREATE they are in another table.
             Ok(client.find_topic(topic).await?.map(|it| it.id) == seen.id)
         };
-        let is_first = tokio::time::timeout(TRANSACTION_TIMEOUT, write).await.unwrap_or_else(|_| {
+        commit_if(producer, write).await
+    }
+}
+
+/// Commits what `write` sends if that returns true, and aborts it otherwise.
+pub(super) async fn commit_if(
+    producer: &mut Producer,
+    write: impl AsyncFnOnce(&mut Producer) -> Result<bool>,
+) -> Result<bool> {
+    let is_valid = tokio::time::timeout(TRANSACTION_TIMEOUT, write(producer)).await.unwrap_or_else(|_| {
             Err(Error::from("an open transaction or a slow broker has held up the statement, so nothing was changed; try again, or change fewer rows".to_owned()))
         });
-        match is_first {
-            Ok(true) => producer.commit().await.map_err(|cause| {
-                let message = format!("the statement has made all its changes or none: {cause}");
-                match cause.into() {
-                    Error::Denied(_) => Error::Denied(message),
-                    _ => Error::Failed(message),
-                }
-            })?,
-            Ok(false) => producer.abort().await?,
-            // If this fails too, the transaction times out.
-            Err(_) => drop(producer.abort().await),
-        }
-        is_first
+    match is_valid {
+        Ok(true) => producer.commit().await.map_err(|cause| {
+            let message = format!("the statement has made all its changes or none: {cause}");
+            match cause.into() {
+                Error::Denied(_) => Error::Denied(message),
+                _ => Error::Failed(message),
+            }
+        })?,
+        Ok(false) => producer.abort().await?,
+        // If this fails too, the transaction times out.
+        Err(_) => drop(producer.abort().await),
     }
+    is_valid
 }

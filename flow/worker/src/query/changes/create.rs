@@ -5,12 +5,12 @@ use flow_plan::Table;
 use flow_runtime::catalog;
 use flow_runtime::catalog::created::CreatedTopic;
 use flow_sql::NewTable;
-use flow_state::Result;
-use flow_state::names::tables_topic;
+use flow_state::{Error, Result};
 use thalweg_client::NewTopic;
 use thalweg_model::acl::Operation;
 
 use super::confine::is_reserved;
+use super::usage::Deployed;
 use super::{Change, Needs};
 
 const TAG: &str = "CREATE TABLE";
@@ -70,7 +70,12 @@ impl Change {
     ) -> Result<Option<CreatedTopic>> {
         let client = self.shared.catalog.client().await?;
         let (_, tables) = catalog::list(client).await?;
-        match tables.iter().any(|it| it.name == topic.name) {
+        // A materialized view has neither a topic nor a table until a worker starts it.
+        let is_deployed = match Deployed::read(&self.registry().await?).await {
+            Err(Error::Denied(_)) => false,
+            deployed => deployed?.owner(topic.name).is_some(),
+        };
+        match is_deployed || tables.iter().any(|it| it.name == topic.name) {
             true => Ok(None),
             false => CreatedTopic::create(client, &self.shared.catalog.cluster, table, topic).await,
         }
@@ -79,12 +84,10 @@ impl Change {
     /// Deletes a new topic again unless it was `defined`.
     pub(super) async fn keep_if(&self, defined: Result<()>, created: &CreatedTopic) -> Result<()> {
         let catalog = &self.shared.catalog;
-        if defined.is_ok() {
-            // The transaction of an ALTER TABLE can hide the record for a moment.
-            self.await_own_writes(tables_topic()).await;
-        } else if let Err(error) = created
-            .delete(catalog.client().await?, &catalog.cluster)
-            .await
+        if defined.is_err()
+            && let Err(error) = created
+                .delete(catalog.client().await?, &catalog.cluster)
+                .await
         {
             self.notice(format!(
                 "topic '{}' may be left over: {error}",

@@ -68,11 +68,7 @@ impl Change {
         let (table, cluster) = (&new.table, &self.shared.catalog.cluster);
         self.authorize(Needs::of(DEPLOY_JOB, table).deployment())
             .await?;
-        let lock = self.shared.cached.turns.of_table(table);
-        let turn = (
-            self.shared.cached.turns.drops.read().await,
-            lock.write().await,
-        );
+        let turn = self.lock(table, super::Scope::Name).await?;
         let mut registry = self.registry().await?;
         let deployed = Deployed::read(&registry).await?;
         let owner = deployed.owner(table);

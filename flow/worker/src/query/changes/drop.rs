@@ -3,13 +3,14 @@
 
 use flow_runtime::catalog::created::CreatedTopic;
 use flow_runtime::catalog::{self, TOPICS_SCHEMA};
+use flow_runtime::state::changelog;
 use flow_sql::{DroppedTable, TableKind};
 use flow_state::Result;
 use flow_state::names::{jobs_topic, program};
 use thalweg_model::acl::Operation;
 
 use super::usage::Deployed;
-use super::{Change, Needs};
+use super::{Change, Needs, Scope};
 use crate::fleet::leftovers;
 use crate::fleet::registry::Registry;
 
@@ -45,9 +46,8 @@ impl Change {
         {
             return self.skip_if(true, missing).map(|()| tag);
         }
-        let turns = &self.shared.cached.turns;
-        let lock = turns.of_table(name);
-        let _turn = (turns.drops.write().await, lock.write().await);
+        let writes = self.shared.cached.turns.of_table(name);
+        let _locks = (self.lock(name, Scope::All).await?, writes.write().await);
         let (mut registry, cluster) = (self.registry().await?, &self.shared.catalog.cluster);
         let deployed = Deployed::with_views(&registry).await?;
         let owner = deployed
@@ -152,6 +152,11 @@ impl Change {
             {
                 self.notice(format!("warning: {leftover}"));
             }
+            // The deployment goes last, because it tells a repeated DROP that the job is the table's own.
+            if let Some(deployment) = registry.read(jobs_topic()).await?.get(job)? {
+                registry.stop(job, deployment).await?;
+            }
+            changelog::delete(&registry.client, job).await?;
             registry.delete(job, false).await?;
             self.notice(format!("job '{job}' deleted"));
         }

@@ -30,7 +30,7 @@ impl Change {
             self.inserted_records(&proposed, table, on_conflict, zone)
                 .await
         };
-        let count = self.write_in_turn(name, name, attempt).await?;
+        let count = self.write_in_turn(name, attempt).await?;
         Ok(format!("INSERT 0 {count}"))
     }
 

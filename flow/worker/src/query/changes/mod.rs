@@ -11,6 +11,7 @@ mod earlier_records;
 mod failure;
 mod insert;
 mod keyed_insert;
+mod lock;
 mod modify;
 pub(super) mod needs;
 pub(super) mod own_topics;
@@ -33,6 +34,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::catalog::ClusterCatalog;
 use crate::fleet::registry::Registry;
 pub(super) use failure::Failure;
+use lock::Scope;
 use needs::Needs;
 
 /// Where a statement comes from, which decides what it may use.
@@ -121,11 +123,11 @@ impl Change {
             Command::Modify(sql, zone) => return self.modify(&sql, zone).await,
             Command::Deploy(job) => self.deploy(job).await.map_err(Failure::from),
             Command::Create(table) => {
-                let _turn = self.shared.cached.turns.drops.read().await;
+                let _lock = self.lock(&table.table.name, Scope::Name).await?;
                 self.create(table).await.map_err(Failure::from)
             }
             Command::CreateView(new) => {
-                let _turn = self.shared.cached.turns.drops.read().await;
+                let _lock = self.lock(&new.name, Scope::Name).await?;
                 let planned = self
                     .shared
                     .engine
@@ -133,7 +135,10 @@ impl Change {
                     .await?;
                 self.create_view(&new, planned).await
             }
-            Command::AddColumns(columns) => self.add_columns(columns).await,
+            Command::AddColumns(columns) => {
+                let _lock = self.lock(&columns.table, Scope::Name).await?;
+                self.add_columns(columns).await
+            }
             Command::Drop(table) => self.drop_table(table).await.map_err(Failure::from),
         };
         self.shared.cached.expire();

@@ -102,7 +102,7 @@ impl Change {
         self.require(Needs::of("Modify", &name).topic(&[Operation::Read, Operation::Write], &name))
             .await?;
         let attempt = async || self.new_records(&statement, (&schema, &name), zone).await;
-        let count = self.write_in_turn(&name, &name, attempt).await?;
+        let count = self.write_in_turn(&name, attempt).await?;
         Ok(format!("{} {count}", verb_of(&statement).0))
     }
 

@@ -57,8 +57,10 @@ impl Change {
             .create_topic(&view.table.to_table(name).map_err(Error::invalid)?, &topic)
             .await?
         else {
-            let replace = async || self.with_view(new, view.clone()).await;
-            return self.redefine(name, replace).await.map(|()| TAG);
+            if let Some(record) = self.with_view(new, view).await? {
+                record.store(client).await?;
+            }
+            return Ok(TAG);
         };
         created.view = Some(view);
         self.keep_if(created.store(client).await, &created).await?;

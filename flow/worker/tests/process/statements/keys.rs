@@ -11,7 +11,7 @@ use crate::harness::Process;
 use crate::tools;
 
 /// Returns the command tag or the rows of a statement, or its SQLSTATE.
-fn outcome(url: &str, sql: &str) -> (String, String) {
+pub(super) fn outcome(url: &str, sql: &str) -> (String, String) {
     let mut psql =
         Process::spawn(tools::psql().args(["-XAtw", "-v", "VERBOSITY=verbose", url, "-c", sql]));
     psql.exit_code();
@@ -139,7 +139,7 @@ fn a_writer_of_a_dropped_table_leaves_the_next_one_intact() {
     let cluster = Cluster::start("");
     let (insert, update) = ("INSERT INTO t VALUES (2, 'a')", "UPDATE t SET s = s || '!'");
     for (key, statement, (s, value), outcome) in [
-        ("", insert, ("INT", "7"), Err("deleted and created again")),
+        ("", insert, ("INT", "7"), Err("was dropped")),
         ("PRIMARY KEY", insert, ("INT", "7"), Err("was dropped")),
         ("PRIMARY KEY", insert, ("TEXT", "'7'"), Ok("1|7\n2|a\n")),
         ("PRIMARY KEY", update, ("TEXT", "'7'"), Ok("1|7!\n")),
@@ -169,6 +169,7 @@ fn a_writer_that_a_drop_overtakes_leaves_no_subject() {
         (", PRIMARY KEY (n)", "INSERT INTO t (n) VALUES (2)"),
         (", PRIMARY KEY (n)", "UPDATE t SET note = 'late'"),
         (", PRIMARY KEY (n)", "DELETE FROM t"),
+        ("", "INSERT INTO topics.t (n) VALUES (2)"),
     ] {
         let create = format!("CREATE TABLE t ({columns}{key}); INSERT INTO t (n) VALUES (1)");
         cluster.psql(&create).succeeds();

@@ -2,6 +2,7 @@
 //! the console's route.
 
 mod attempts;
+mod committed;
 mod console;
 mod entrances;
 mod failures;
@@ -11,6 +12,7 @@ mod listener;
 mod managing;
 mod names;
 mod notices;
+mod races;
 mod tables;
 mod values;
 mod views;
