@@ -5,7 +5,7 @@
 //! more, or gets there within two intervals, the original has gone on without it.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,10 +16,11 @@ use tokio::time::sleep;
 
 use super::bucket::{Bucket, BucketError};
 use super::digest::sha256;
-use super::ownership::{COUNTER, replace_file};
+use super::ownership::COUNTER;
 use super::threads::Threads;
 use super::{TierError, Tiered};
 use crate::limits::TIER_CLAIM_MARGIN;
+use crate::storage::small_file;
 
 /// Both copies of a directory's count. Its methods block.
 #[derive(Debug)]
@@ -63,7 +64,7 @@ impl Counts {
     fn increase(&self) -> Result<u64, TierError> {
         let count = self.own()?.saturating_add(1);
         let bytes = count.to_be_bytes();
-        replace_file(&self.file, |file| file.write_all(&bytes)).map_err(|it| self.unusable(&it))?;
+        small_file::replace(&self.file, &bytes).map_err(|it| self.unusable(&it))?;
         let content = (&mut &bytes[..] as _, 8, &*sha256(&bytes));
         self.bucket.store(&self.object, content, &bytes)?;
         Ok(count)

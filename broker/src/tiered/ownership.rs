@@ -75,25 +75,15 @@ impl Ownership {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
-        replace_file(&self.data.join(MARKER), |file| {
-            let FileIdentity { inode, birth } = FileIdentity::of(file)?;
-            let birth = birth.map(|birth| format!(" {birth}")).unwrap_or_default();
-            writeln!(file, "{inode}{birth}")
-        })
+        let temporary = self.data.join(format!("{MARKER}.part"));
+        let mut file = File::create(&temporary)?;
+        let FileIdentity { inode, birth } = FileIdentity::of(&file)?;
+        let birth = birth.map(|birth| format!(" {birth}")).unwrap_or_default();
+        writeln!(file, "{inode}{birth}")?;
+        file.sync_all()?;
+        fs::rename(temporary, self.data.join(MARKER))?;
+        File::open(&self.data)?.sync_all()
     }
-}
-
-/// Replaces a file of the data directory durably.
-pub(super) fn replace_file(
-    path: &Path,
-    fill: impl FnOnce(&mut File) -> io::Result<()>,
-) -> io::Result<()> {
-    let temporary = path.with_extension("part");
-    let mut file = File::create(&temporary)?;
-    fill(&mut file)?;
-    file.sync_all()?;
-    fs::rename(temporary, path)?;
-    File::open(path.parent().unwrap_or(path))?.sync_all()
 }
 
 /// The marker has the inode, and then the birth time if that was known.
