@@ -127,7 +127,7 @@ fn an_insert_with_an_oversized_row_writes_no_row() {
                 .unwrap()
         };
         let before = count();
-        cluster.psql(&insert(3000)).fails_with("max.message.bytes");
+        cluster.psql(&insert(3000)).fails_with("MESSAGE_TOO_LARGE");
         assert_eq!(count(), before);
         cluster.psql(&insert(1500)).succeeds();
         assert_eq!(count(), before + 3);

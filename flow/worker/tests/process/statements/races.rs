@@ -129,6 +129,7 @@ fn statement(random: &mut fastrand::Rng) -> String {
             "CREATE OR REPLACE MATERIALIZED VIEW {name} AS SELECT n::{kind} AS n FROM {input}"
         ),
         10 => format!("DROP VIEW {name} CASCADE"),
+        11 => format!("DROP TABLE {name}"),
         _ => format!("DROP TABLE {name} CASCADE"),
     }
 }
@@ -141,6 +142,10 @@ fn random_statements_on_two_workers_with_kills_leave_every_name_usable() {
     let mut random = fastrand::Rng::with_seed(number("FLOW_SEED"));
     for _ in 0..number("FLOW_ROUNDS") {
         let (victim, url) = worker(&cluster, &workspace);
+        cluster
+            .psql("CREATE TABLE a (n INT PRIMARY KEY); INSERT INTO a VALUES (1)")
+            .succeeds();
+        cluster.view("b", "SELECT n FROM a");
         let scripts = [(); 4].map(|()| Vec::from_iter((0..10).map(|_| statement(&mut random))));
         let killed_after = random.usize(2..10);
         thread::scope(|scope| {
