@@ -438,14 +438,16 @@ impl Session {
             }
             self.tally.add(pass.tally(step, inputs, before));
             items = pass.emitted;
+            if self.is_discreet {
+                for (refused, _) in &mut refusals[before..] {
+                    refused.text.clone_from(&refused.discreet_text);
+                }
+            }
             if on_refusal == OnRefusal::Stop && !refusals.is_empty() {
                 return Ok(Vec::new());
             }
             for (refused, record) in &mut refusals[before..] {
                 let concealed = conceal(&self.chain.steps[at..], &mut self.schemas, record);
-                if self.is_discreet {
-                    refused.text.clone_from(&refused.discreet_text);
-                }
                 refused.is_withheld = !concealed.map_err(|cause| Fault {
                     module: refused.step.clone(),
                     index: None,

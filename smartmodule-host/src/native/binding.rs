@@ -3,17 +3,14 @@
 
 use super::path::Field;
 use super::predicate::Predicate;
-use super::program::{Program, Use};
+use super::program::{Access, Program, Use};
 use super::{Native, Operation};
-use crate::schemas::{Located, MissingField, Path, Schema, Segment};
+use crate::schemas::{Located, MissingField, Path, Schema, Segment, ValueKind};
 
 const REMEDY: &str =
     "Correct the step, or add optional: true if records without the field may pass it";
-const PROGRAM_REMEDY: &str =
-    "Correct the step. In jq, write ? after the path if records without the field may pass it";
-
-/// How far below the record a path of a program is looked for.
-const MENTION_DEPTH_MAX: usize = 3;
+const PROGRAM_REMEDY: &str = "Correct the step. If records without the field may pass it, write the \
+    field in jq as a path with ? at its end, as in del(.card?)";
 
 /// A message of a schema.
 #[derive(Clone, Copy)]
@@ -34,6 +31,8 @@ impl Target<'_> {
                     all.renamed.extend(located.renamed);
                     all.retired.extend(located.retired);
                 }
+                // Another reading that fits does not show where this field has gone.
+                Err(error) if error.is_lost && !field.is_optional => return Err(error),
                 Err(error) => missing = missing.or(Some(error)),
             }
         }
@@ -65,55 +64,46 @@ impl Target<'_> {
 
     /// A program cannot follow a field, so it is refused if the field has another name. Returns the
     /// retired fields that it would hide.
-    fn check_program(self, program: &Program, is_new: bool) -> Result<Vec<Path>, String> {
+    fn check_program(self, program: &Program) -> Result<Vec<Path>, String> {
+        if program.is_too_long {
+            let reason =
+                "the filter is too long to be compared with the schema; split it into steps";
+            return Err(reason.to_owned());
+        }
         let mut retired = Vec::new();
-        for (field, used) in &program.fields {
-            match self.find(field, *used != Use::Reads) {
+        for access in &program.accesses {
+            let (field, hides) = (&access.field, access.how != Use::Reads);
+            if field.readings[0].iter().all(|it| it.name().is_none()) {
+                continue;
+            }
+            if access.is_untraced && access.how == Use::Hides && !field.is_optional {
+                return Err(format!(
+                    "it is not known which field {} is, because it belongs to a computed value. \
+                     Hide it by its path in the record, or write ? after it",
+                    field.text
+                ));
+            }
+            match self.find(field, hides) {
                 Ok((_, located)) => {
                     check_name(field, &located)?;
-                    retired.extend(located.retired.into_iter().filter(|_| *used != Use::Reads));
+                    retired.extend(located.retired.into_iter().filter(|_| hides));
                 }
                 // An open JSON Schema allows a new field, unless the name looks like a slip.
-                Err(it) if *used == Use::Assigns && it.is_unknown && !(is_new && it.is_near) => {}
+                Err(it) if it.is_unknown && access.how == Use::Assigns && !it.is_near => {}
+                Err(it) if it.is_unknown && self.is_made_by_program(access) => {}
                 Err(it) => return Err(missing_in_program(field, &it)),
             }
-        }
-        let is_known = |field: &&Field| {
-            let known = program.fields.iter();
-            known.map(|(it, _)| it).any(|it| it == *field)
-        };
-        for field in program.mentions.iter().filter(|it| !is_known(it)) {
-            self.check_mention(field, is_new)?;
         }
         Ok(retired)
     }
 
-    /// The path may start at any value, also at one that the program has made. So it is refused
-    /// only if it names a renamed field, or in a new step looks like a misspelled one.
-    fn check_mention(self, field: &Field, is_new: bool) -> Result<(), String> {
-        let path = &field.readings[0];
-        for depth in 0..=MENTION_DEPTH_MAX {
-            let nested = [&vec![Segment::Any; depth][..], path].concat();
-            match self.schema.find(self.message, &nested, false) {
-                Ok(located) if depth == 0 => return check_name(field, &located),
-                Ok(located) => check_name(field, &located)?,
-                Err(it) if it.is_lost && !field.is_optional => {
-                    return Err(missing_in_program(field, &it));
-                }
-                Err(_) => {}
-            }
-        }
-        let names = path.iter().filter(|it| it.name().is_some());
-        for name in names.filter(|_| is_new && !field.is_optional) {
-            if let Err(it) = self
-                .schema
-                .find(self.message, std::slice::from_ref(name), false)
-                && it.is_misspelled
-            {
-                return Err(missing_in_program(field, &it));
-            }
-        }
-        Ok(())
+    /// Whether the field is in a value that the program has set where the schema has no fields, as
+    /// in `.after |= fromjson | del(.after.card)`.
+    fn is_made_by_program(self, access: &Access) -> bool {
+        access.within_own.as_ref().is_some_and(|own| {
+            let found = self.schema.find(self.message, own, false);
+            !found.is_ok_and(|it| it.kinds.contains(&ValueKind::Nested))
+        })
     }
 }
 
@@ -139,7 +129,7 @@ fn check_name(field: &Field, located: &Located) -> Result<(), String> {
 impl Native {
     /// The paths of the step's fields in a message, or why the step cannot work with it.
     pub(crate) fn bind(&self, schema: &dyn Schema, message: usize) -> Result<Vec<Path>, String> {
-        self.bind_to(Target { schema, message }, false)
+        self.bind_to(Target { schema, message })
     }
 
     /// Whether it decodes keys or values that have a schema.
@@ -164,7 +154,7 @@ impl Native {
     pub fn check_schema(&self, schema: &dyn Schema) -> Result<(), String> {
         let mut first_error = Ok(());
         for message in schema.messages().into_iter().rev() {
-            match self.bind_to(Target { schema, message }, true) {
+            match self.bind(schema, message) {
                 Ok(_) => return Ok(()),
                 Err(reason) => first_error = Err(reason),
             }
@@ -172,7 +162,7 @@ impl Native {
         first_error
     }
 
-    fn bind_to(&self, target: Target<'_>, is_new: bool) -> Result<Vec<Path>, String> {
+    fn bind_to(&self, target: Target<'_>) -> Result<Vec<Path>, String> {
         match &self.operation {
             Operation::FilterJson { field, predicate } => {
                 target.paths(field, false, Some(predicate))
@@ -182,7 +172,7 @@ impl Native {
                 let paths = fields.iter().map(|field| target.paths(field, false, None));
                 Ok(paths.collect::<Result<Vec<_>, _>>()?.concat())
             }
-            Operation::Isolated(step) => target.check_program(&step.program, is_new),
+            Operation::Isolated(step) => target.check_program(&step.program),
             Operation::FilterKey(predicate) => {
                 let key = target
                     .schema

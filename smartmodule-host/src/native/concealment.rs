@@ -67,12 +67,24 @@ pub(crate) fn hides(steps: &[Step]) -> bool {
 }
 
 impl Chain {
-    /// Whether a step masks or removes fields that it names, or keeps only such fields.
+    /// Whether a step masks, removes or keeps fields that it names, or a module or a `jq` filter may
+    /// hide what an earlier step sees. The steps that only convert a value for a sink do not count.
     #[must_use]
     pub fn hides_fields(&self) -> bool {
-        self.steps
-            .iter()
-            .any(|it| it.effect() == Effect::HidesFields)
+        self.steps.iter().enumerate().any(|(at, step)| {
+            let (names_fields, is_free) = match step {
+                Step::Native(Native {
+                    operation: Operation::Isolated(it),
+                    ..
+                }) => (
+                    it.program.hidden().next().is_some(),
+                    matches!(it.name, "jq" | "jaq"),
+                ),
+                Step::Native(_) => (step.effect() == Effect::HidesFields, false),
+                Step::Module { .. } => (false, true),
+            };
+            names_fields || (at > 0 && is_free && step.effect() == Effect::MayHideAnything)
+        })
     }
 }
 

@@ -15,10 +15,11 @@ mod binding;
 pub(crate) mod concealment;
 mod dedup;
 mod isolated;
+#[cfg(feature = "jq")]
+mod jq_fields;
 mod json;
 mod keep;
 mod mask;
-mod mentions;
 mod parameters;
 mod path;
 mod predicate;

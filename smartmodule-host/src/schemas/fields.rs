@@ -57,8 +57,6 @@ pub struct MissingField {
     pub is_unknown: bool,
     /// Whether another field's name differs from it by no more than a typo.
     pub is_near: bool,
-    /// Whether that is so, and no field at another place has its name.
-    pub is_misspelled: bool,
     /// Whether other versions have it, and another field may have replaced it.
     pub is_lost: bool,
 }

@@ -83,8 +83,6 @@ impl Schema for Codec {
             text: error.to_string(),
             is_unknown: matches!(error, FieldError::Unknown { .. }),
             is_near: matches!(error, FieldError::Unknown { is_near: true, .. }),
-            is_misspelled: matches!(&error, FieldError::Unknown { is_near: true, nearest }
-                if nearest.iter().all(|it| it.rsplit('.').next() != path.last().and_then(Segment::name))),
             is_lost: matches!(error, FieldError::Lost { .. }),
         })?;
         let kinds = located.kinds.iter().map(|kind| match kind {

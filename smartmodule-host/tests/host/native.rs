@@ -422,9 +422,50 @@ fn a_record_is_concealed_for_a_whole_chain_without_running_it() {
         session.conceal(&mut item).unwrap();
         assert_eq!(item.value.as_deref(), Some(expected.as_bytes()));
     }
-    assert!(
-        !session(vec![native("jq", &[("filter", "{id}")])])
-            .chain()
-            .hides_fields()
-    );
+    for (filter, hides) in [
+        ("{id}", false),
+        ("if .id then del(.card) end", true),
+        ("select(.id)", false),
+    ] {
+        let session = session(vec![native("jq", &[("filter", filter)])]);
+        assert_eq!(session.chain().hides_fields(), hides, "{filter}");
+    }
+}
+
+#[test]
+fn what_a_module_rejects_lacks_what_a_later_step_would_hide() {
+    let module = |name| super::step(name, super::module(name), &[]);
+    let value = r#"{"card":"4111"}"#;
+    for later in [
+        native("mask-json", &[("field", "card")]),
+        native("jq", &[("filter", "{id}")]),
+        module("map"),
+    ] {
+        // The aggregate rejects all that is not a number.
+        let steps = vec![module("aggregate"), later];
+        for policy in [OnRefusal::Stop, OnRefusal::LeaveOut] {
+            let mut session = session(steps.clone());
+            assert!(session.chain().hides_fields());
+            let (output, letters) = session
+                .run_keeping_refused(items(&[value]), policy)
+                .unwrap();
+            let told = [
+                output.refused[0].discreetly(),
+                session.take_tally().last_error.unwrap(),
+            ];
+            assert!(
+                told.iter().all(|it| it.contains("it rejected the record")),
+                "{told:?}"
+            );
+            if policy == OnRefusal::LeaveOut {
+                assert_eq!(letters[0].value.as_deref(), Some(&b""[..]));
+            }
+        }
+    }
+
+    // A connector runs each step in a session of its own.
+    let mut alone = session(vec![module("aggregate")]);
+    alone.set_discreet();
+    let output = alone.run(items(&[value]), OnRefusal::Stop).unwrap();
+    assert!(output.refused[0].text.starts_with("it rejected the record"));
 }

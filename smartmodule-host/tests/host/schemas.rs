@@ -414,6 +414,88 @@ fn a_step_is_refused_unless_the_schema_has_its_field() {
     }
 }
 
+#[test]
+fn a_jq_filter_is_accepted_only_with_the_right_path_of_what_it_hides() {
+    let schema = r#"{"properties": {"id": {"type": "integer"}, "raw": {"type": "string"},
+        "user": {"properties": {"email": {"type": "string"}, "age": {"type": "integer"}}},
+        "items": {"type": "array", "items": {"properties": {"email": {"type": "string"}}}}}}"#;
+    let objection = |filter: &str| objection("JSON", schema, "jq", &[("filter", filter)]);
+    // The wrong names are a typo, a field of another place, and one that is like no other.
+    let wrong = ["emial", "id", "postbox"];
+    for (filter, wrong) in [
+        (".user |= del(.NAME)", &wrong[..]),
+        ("if .id > 0 then del(.user.NAME) else . end", &wrong),
+        (r#"if .user.NAME == "" then del(.raw) end"#, &wrong),
+        ("if .id then .user = null end | del(.user.NAME)", &wrong),
+        (".items |= map(select(.email) | del(.NAME))", &wrong),
+        (".items = [.items[] | del(.NAME)]", &wrong),
+        ("del(.items[]?.NAME)", &wrong),
+        ("try del(.user.NAME) catch .", &wrong),
+        (r#"(.user, .items[]).NAME |= "*""#, &wrong),
+        (". as {user: $u} | .user = ($u | del(.NAME))", &wrong),
+        ("{id, user} | del(.user.NAME)", &wrong),
+        (r#"def hide(f): f |= "*"; hide(.user.NAME)"#, &wrong),
+        (r#"delpaths([["user", "NAME"], ["raw"]])"#, &wrong),
+        ("delpaths([path(.user.NAME)])", &wrong),
+        (
+            r#"reduce ("age", "NAME") as $k (.; del(.user[$k]))"#,
+            &wrong,
+        ),
+        (r#".user |= with_entries(select(.key != "NAME"))"#, &wrong),
+        (
+            r#".user |= with_entries(select([.key] | inside(["NAME"]) | not))"#,
+            &wrong,
+        ),
+        (
+            r#".user |= (to_entries | map(select(.key != "NAME")) | from_entries)"#,
+            &wrong,
+        ),
+        (r#".user |= if has("NAME") then .NAME = "" end"#, &wrong),
+        // An assignment may add a field.
+        (r#".user += {NAME: ""}"#, &wrong[..2]),
+        (r#". * {user: {NAME: ""}}"#, &wrong[..2]),
+        (r#"setpath(["user", "NAME"]; "redacted")"#, &wrong[..2]),
+        (
+            r#"walk(if type == "object" then del(.NAME) end)"#,
+            &["emial", "postbox"],
+        ),
+    ] {
+        assert_eq!(objection(&filter.replace("NAME", "email")), "", "{filter}");
+        for name in wrong {
+            let found = objection(&filter.replace("NAME", name));
+            assert!(
+                found.contains("is not in the schema"),
+                "{filter}, {name}: {found}"
+            );
+        }
+    }
+
+    let computed = ".items |= (group_by(.email) | map(first | del(.email)))";
+    assert!(objection(computed).contains("computed value"));
+    assert_eq!(
+        objection(&computed.replace("del(.email)", "del(.email?)")),
+        ""
+    );
+    for harmless in [
+        "with_entries(select(.value != null))",
+        r#"with_entries(select(.value != "ids" and (.key | contains("item") | not)))"#,
+        r#"with_entries(.key |= sub("ag"; "rav"))"#,
+        r#"setpath(["user", "email"]; "emails")"#,
+        r#"delpaths([paths(. == "items?")])"#,
+        "del(.. | nulls) | del(.user.postbox?)",
+        r#".user.email |= (split("@") | .[0] = "*" | join("@"))"#,
+        ".raw |= fromjson | del(.raw.card) | .raw |= tojson",
+        ".raw |= (fromjson | del(.card) | tojson)",
+        ".scratch = .user | .id = .scratch.age | del(.scratch)",
+        r#". + {source: "web"} | del(.raw)"#,
+        r#"{id, total: (.items | length)} | select(.total > 0) | .source = "web""#,
+        ".items |= sort_by(.email) | .id = (reduce .items[] as $it (0; . + 1))",
+        r#".raw = "\(.user.email) is \(.user.age)" # .emial"#,
+    ] {
+        assert_eq!(objection(harmless), "", "{harmless}");
+    }
+}
+
 /// Runs a step over a Protobuf record of the first of these messages, which are versions of one.
 fn on_protobuf(versions: &[&str], step: Step, body: &[u8]) -> Result<Vec<u8>, String> {
     let compile = |fields: &&str| {

@@ -40,7 +40,7 @@ const STEPS: [(&str, Kind); 9] = [
     ("json-sql", Kind::Map),
 ];
 
-/// A step that runs in a child process. Only that process parses the parameters.
+/// A step that runs in a child process. Only that process compiles the parameters.
 #[derive(Clone, Debug)]
 pub(super) struct Isolated {
     pub(super) name: &'static str,
@@ -62,7 +62,8 @@ impl Isolated {
         let name = flow_transforms::hub_name(uses)?;
         let &(name, kind) = STEPS.iter().find(|(known, _)| *known == name)?;
         let program = match (name, parameters.get("filter"), parameters.get("spec")) {
-            ("jq" | "jaq", Some(filter), _) => Program::of_jq(filter),
+            #[cfg(feature = "jq")]
+            ("jq" | "jaq", Some(filter), _) => super::jq_fields::of_jq(filter),
             ("jolt", _, Some(spec)) => Program::of_jolt(spec),
             _ => Program::default(),
         };
