@@ -50,6 +50,69 @@ pub enum TableRows {
     Documents,
 }
 
+/// The table of which a sink keeps a copy.
+#[derive(Clone)]
+pub struct HeldTable {
+    /// Its name. That of a captured table starts with its schema or database.
+    pub name: String,
+    /// Identifies the cluster and the name of its topic.
+    pub origin: u64,
+    /// Whether a source captures it.
+    pub is_captured: bool,
+    /// Whether its rows replace each other.
+    pub has_key: bool,
+    /// The column that is the key of a view whose query selects none.
+    pub hidden_key: Option<String>,
+    /// Whether it is a view that never has more than one row.
+    pub has_one_row: bool,
+}
+
+/// What a sink leaves in its destination, so that a later sink of the table knows whose rows it finds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Note {
+    /// Identifies the topic that the rows are from, with 1 to 62 bits.
+    topic: u64,
+    /// Whether the destination also has rows from elsewhere.
+    pub is_shared: bool,
+}
+
+impl Note {
+    /// Returns the note about the rows of the topic with this id.
+    pub fn new(topic_id: &str, is_shared: bool) -> Self {
+        let topic = (flow_plan::digest(&topic_id) >> 2).max(1);
+        Self { topic, is_shared }
+    }
+
+    /// Whether it is about the topic with this id.
+    pub fn is_of(self, topic_id: &str) -> bool {
+        self == Self::new(topic_id, self.is_shared)
+    }
+
+    /// Returns its stored form, which is positive.
+    pub fn encode(self) -> i64 {
+        (self.topic << 1 | u64::from(self.is_shared)) as i64
+    }
+
+    /// Reads what [`Self::encode`] has returned.
+    pub fn decode(stored: i64) -> Option<Self> {
+        (stored > 0).then_some(Self {
+            topic: stored as u64 >> 1,
+            is_shared: stored & 1 == 1,
+        })
+    }
+}
+
+/// What the destination of a table has.
+#[derive(Default)]
+pub struct Holding {
+    /// Whether it has rows, or does not tell.
+    pub has_rows: bool,
+    /// The note of the last sink of this table.
+    pub note: Option<Note>,
+    /// Whether the sink of another table has left a note too.
+    pub has_other_notes: bool,
+}
+
 /// Takes records to another system.
 #[async_trait(?Send)]
 pub trait Sink: Endpoint {
@@ -154,6 +217,31 @@ pub trait Writer {
 
     /// Comes first, if the records are [rows](Sink::table_rows) that replace each other by their keys.
     fn replace_by_key(&mut self) {}
+
+    /// Comes first, if each record is a JSON object that replaces the row of its key.
+    fn take_plain_rows(&mut self) {
+        self.replace_by_key();
+    }
+
+    /// Comes before [`Self::resume`], if the topic holds a table with a stored definition.
+    async fn hold(&mut self, _table: &HeldTable) -> Result<Holding> {
+        Ok(Holding::default())
+    }
+
+    /// Stores the note about the [held](Self::hold) table.
+    async fn note(&mut self, _note: Note) -> Result<()> {
+        Ok(())
+    }
+
+    /// Deletes all rows from the destination of the held table. Returns false if it cannot.
+    async fn clear(&mut self) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Forgets the offset of a partition that the destination has stored.
+    async fn rewind(&mut self, _partition: i32) -> Result<()> {
+        Ok(())
+    }
 
     /// Returns how the sink reads deletions, if it applies any.
     fn deletions(&self) -> Option<Box<dyn Deletions>> {

@@ -14,6 +14,9 @@ pub trait Host {
     /// Whether transforms change the records on their way to the topics.
     fn has_transforms(&self) -> bool;
 
+    /// Whether a record of a topic may be from a source of this name that captures tables.
+    fn has_written(&self, record: &Record) -> bool;
+
     /// Prepares a topic for writing, and creates it like `meta.topic` if it is missing. Keys are
     /// hashed over at most `partitions_max` partitions.
     async fn open(&self, topic: &str, partitions_max: Option<usize>) -> Result<TopicLimits>;

@@ -49,6 +49,9 @@ pub trait Transforms {
         record: &Record,
         count: &mut CountStep<'_>,
     ) -> Result<Result<Vec<Record>, String>>;
+
+    /// Takes out of a bad record what the transforms would have hidden.
+    fn conceal(&mut self, record: &mut Record) -> Result<()>;
 }
 
 /// The job that runs the connector: its checkpoint, transforms, bad records and status.
@@ -68,6 +71,8 @@ pub trait TableJob {
     fn set_position(&mut self, name: String, value: Option<Value>);
     /// Commits positions and dead letters, and reports `offsets` to the consumer group.
     async fn commit_offsets(&mut self, offsets: &BTreeMap<i32, i64>) -> flow_state::Result<()>;
+    /// Fails if the table in the topic has another definition than the connector was opened with.
+    async fn check_definition(&self) -> Result<(), Interruption>;
     /// Whether the connector file has any transforms.
     fn has_transforms(&self) -> bool;
     /// Loads the transforms. Those that look back see the records before the offsets in `read`.

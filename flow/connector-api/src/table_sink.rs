@@ -28,6 +28,12 @@ pub struct TableSink {
     /// The table that the topic holds, if the brokers have its definition.
     #[serde(skip)]
     pub stored: Option<StoredTable>,
+    /// Whether the topic holds a table that one of our sources captures.
+    #[serde(skip)]
+    pub is_captured: bool,
+    /// Whether the file says where to start reading.
+    #[serde(skip)]
+    pub names_start: bool,
     /// Whether the topic has no definition yet, so that a change of a row must wait for one.
     #[serde(skip)]
     pub awaits_key: bool,
@@ -49,6 +55,8 @@ pub struct TableSink {
 pub struct StoredTable {
     /// Its columns. Those of the key of a view can be NULL.
     pub columns: Vec<Field>,
+    /// Its definition, if the sink reads each record by that, and not by the record's own schema.
+    pub definition: Option<flow_plan::Table>,
 }
 
 /// What the values of a topic are.

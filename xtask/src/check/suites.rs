@@ -25,19 +25,21 @@ const SUITES: &[Suite] = &[
     Suite {
         name: "mysql",
         is_basic: false,
-        tests: "connectors::hosted::mysql_ connectors::jdbc_mysql:: connectors::jdbc_scans::mysql_
+        tests:
+            "connectors::hosted::mysql_ connectors::jdbc_mysql:: connectors::jdbc_scans::mysql_
             connectors::histories::mysql_ connectors::histories::mariadb_
             connectors::cdc_tables::mysql:: connectors::cdc_tables::charsets::
             connectors::cdc_tables::hidden_writes:: connectors::cdc_tables::pipelines::
-            connectors::cdc_tables::rereads::mysql_
-            connectors::cdc_tables::shards::shards_of_mariadb_",
+            connectors::cdc_tables::rereads::mysql_ connectors::held_tables::mariadb_
+            connectors::cdc_tables::shards::shards_of_mariadb_ connectors::cdc_tables::exclusions::",
         sample: "connectors::cdc_tables::mysql::each_type_of_",
         paths: "flow/connectors/database/ flow/cdc/ scripts/mysql.sh",
     },
     Suite {
         name: "duckdb",
         is_basic: false,
-        tests: "connectors::databases::duckdb_ connectors::cdc_values::duckdb_",
+        tests: "connectors::databases::duckdb_ connectors::cdc_values::duckdb_
+            connectors::held_tables::a_compacted_",
         sample: "connectors::cdc_values::duckdb_rounds_",
         paths: "flow/connectors/database/ flow/cdc/",
     },
@@ -102,7 +104,9 @@ const SUITES: &[Suite] = &[
         name: "postgres",
         is_basic: true,
         tests: "connectors::cdc connectors::jdbc connectors::histories:: connectors::hosted::
-            connectors::databases:: changes::databases::",
+            connectors::databases:: changes::databases:: connectors::held_tables::postgres_
+            connectors::held_tables::a_replacement_ connectors::held_tables::a_new_sink_
+            connectors::held_tables::views_",
         sample: "connectors::cdc_tables::postgres::each_type_",
         paths: "flow/connectors/database/ flow/cdc/ flow/sql/ ./changes/",
     },

@@ -1,5 +1,5 @@
 //! Pausing, resuming and deleting a job, as the commands of `thalweg-flow` do, with the caller's
-//! rights. It needs no worker.
+//! rights. Only the removal of what a job has created in another system needs a worker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use thalweg_model::acl::Operation::{Delete, Read, Write};
 use thalweg_model::acl::ResourceType::{Group, Topic, TransactionalId};
 use tokio::time::{sleep, timeout};
 
+use super::leftovers::{Stopped, check_outbox};
 use super::pools::{self, InPool, PoolParameter, audited_name};
 use super::status::is_active;
 use super::store::{self, FOREGROUND_SUFFIX, SharedJobs, require};
@@ -210,6 +211,23 @@ async fn remove(
     // The deployment record is deleted last, so that a job whose deletion is interrupted is still
     // listed.
     if !keep_state {
+        let outbox = pool.topic(&format!("{name}-outbox."));
+        for topic in state_topics(caller, pool, name)?
+            .iter()
+            .filter(|it| it.starts_with(&outbox))
+        {
+            check_outbox(caller, name, topic).await?;
+        }
+        if let Some(script) = deployment.as_ref().and_then(|it| it.get("script")) {
+            Stopped {
+                caller,
+                pool,
+                shared,
+                name,
+            }
+            .release(script)
+            .await?;
+        }
         delete_state(caller, &client, pool, name).await?;
     }
 

@@ -3,6 +3,7 @@
 mod authorization;
 mod control;
 mod deploy;
+mod leftovers;
 mod pools;
 mod query;
 mod status;

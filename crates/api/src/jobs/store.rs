@@ -49,7 +49,7 @@ pub(super) fn not_deployed(job: &str) -> ApiError {
 }
 
 /// Visits the keys and values from `offset` to the end of the topic, and returns the next offset.
-async fn scan(
+pub(super) async fn scan(
     client: &Arc<Client>,
     topic: &str,
     offset: i64,

@@ -30,6 +30,8 @@ pub enum Action {
     Move,
     /// Deletes the row with this key; without key columns, all rows.
     Delete,
+    /// Deletes the row with this key, in which NULL equals NULL.
+    DeleteWithNulls,
 }
 
 /// Whether a change is also about the rows of the tables that inherit from its table.
@@ -151,6 +153,36 @@ impl Change<'_> {
         let key = self.shape.key.iter().map(|at| self.values[*at].as_deref());
         key.collect::<Option<Vec<_>>>()
             .filter(|key| !key.is_empty())
+    }
+
+    /// Returns the changes with the effect of this one if NULL is a key like any other, as it is for a
+    /// group. Such a row conflicts with none, so an upsert has to delete it first.
+    pub(crate) fn with_null_as_key(self) -> Vec<Self> {
+        let shape = &*self.shape;
+        if !matches!(shape.action, Action::Upsert | Action::Delete)
+            || shape.key.iter().all(|at| self.values[*at].is_some())
+        {
+            return vec![self];
+        }
+        let deletion = Self {
+            shape: Rc::new(Shape {
+                action: Action::DeleteWithNulls,
+                columns: shape.key_names().cloned().collect(),
+                key: (0..shape.key.len()).collect(),
+                binary: Vec::new(),
+                ..shape.clone()
+            }),
+            values: shape
+                .key
+                .iter()
+                .map(|at| self.values[*at].clone())
+                .collect(),
+        };
+        let is_upsert = shape.action == Action::Upsert;
+        [deletion]
+            .into_iter()
+            .chain(is_upsert.then_some(self))
+            .collect()
     }
 
     /// Returns a change that borrows this one's values.

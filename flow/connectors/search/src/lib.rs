@@ -1,5 +1,6 @@
 //! Elasticsearch and OpenSearch, as SQL tables and as sinks of connector files.
 
 pub mod bulk;
+mod holding;
 pub mod sink;
 pub mod table;

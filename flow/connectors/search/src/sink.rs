@@ -3,13 +3,16 @@
 use std::rc::Rc;
 
 use async_trait::async_trait;
-use flow_connector_api::sink::{Batch, ByKey, Deletions, Ownership, Sink, TableRows, Writer};
+use flow_connector_api::sink::{
+    Batch, ByKey, Deletions, HeldTable, Holding, Note, Ownership, Sink, TableRows, Writer,
+};
 use flow_connector_api::values::{Span, Text};
 use flow_connector_api::{Backoff, Context, Endpoint, Error, Record, Result};
 use flow_transforms::json;
 use serde::Deserialize;
 
 use crate::bulk::{Actions, Client, Login, Operation, Settings};
+use crate::holding::Index;
 
 /// The section `elasticsearch` or `opensearch` of a connector file.
 #[derive(Deserialize)]
@@ -42,6 +45,10 @@ struct Documents<'a> {
     context: &'a Context,
     client: Client,
     actions: Actions,
+    /// Set if the topic holds a table.
+    index: Option<Index<'a>>,
+    /// The note that waits for the first document to create the index.
+    unstored: Option<Note>,
 }
 
 impl Search {
@@ -108,6 +115,8 @@ impl Sink for Search {
             context,
             client: Client::new(settings)?,
             actions: Actions::default(),
+            index: None,
+            unstored: None,
         }))
     }
 }
@@ -165,6 +174,27 @@ impl Writer for Documents<'_> {
         }
     }
 
+    async fn hold(&mut self, table: &HeldTable) -> Result<Holding> {
+        let index = self
+            .index
+            .insert(Index::new(&self.section.index, table.origin));
+        index.inspect(&mut self.client).await
+    }
+
+    async fn note(&mut self, note: Note) -> Result<()> {
+        if let Some(index) = &self.index {
+            self.unstored = (!index.note(&mut self.client, note).await?).then_some(note);
+        }
+        Ok(())
+    }
+
+    async fn clear(&mut self) -> Result<bool> {
+        match &self.index {
+            Some(index) => index.clear(&mut self.client).await,
+            None => Ok(false),
+        }
+    }
+
     fn deletions(&self) -> Option<Box<dyn Deletions>> {
         matches!(self.id, Id::Key).then(|| Box::new(ByKey) as _)
     }
@@ -174,6 +204,10 @@ impl Writer for Documents<'_> {
         self.collect(&batch).map_err(Error::Rejected)?;
         self.client
             .write(&self.actions, &mut |cause| Err(Error::Rejected(cause)))
-            .await
+            .await?;
+        match self.unstored {
+            Some(note) => self.note(note).await,
+            None => Ok(()),
+        }
     }
 }

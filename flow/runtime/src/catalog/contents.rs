@@ -1,5 +1,6 @@
 //! What a topic holds, as a sink needs to know it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use flow_kafka::table::registry;
@@ -7,6 +8,7 @@ use flow_plan::Table;
 use flow_sql::ROW_PER_RECORD;
 use flow_state::Result;
 use flow_state::cluster::ClusterConfig;
+use serde::de::IgnoredAny;
 use thalweg_client::Client;
 
 use super::records::Records;
@@ -23,7 +25,11 @@ pub(crate) enum Contents {
     /// The rows of a view, of `CREATE TABLE`, or of an updating table of a job.
     Rows(Box<Table>),
     /// The events of a table that one of our sources captures.
-    Captured { has_key: bool },
+    Captured {
+        name: String,
+        key: Vec<String>,
+        columns: BTreeSet<String>,
+    },
     /// There is no definition, or one of a topic to which a job only adds records.
     Records,
 }
@@ -36,7 +42,12 @@ impl Contents {
         };
         Ok(match (definition.captured, definition.table) {
             (Some((table, _)), _) => Self::Captured {
-                has_key: !table.key.is_empty(),
+                columns: serde_json::from_str::<BTreeMap<String, IgnoredAny>>(&table.types)
+                    .unwrap_or_default()
+                    .into_keys()
+                    .collect(),
+                name: table.name,
+                key: table.key,
             },
             (_, Some(it)) if it.owns_topic() || it.has_changes() || definition.writer.is_none() => {
                 let table = it.to_table(&definition.name)?;

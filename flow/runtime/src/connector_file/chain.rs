@@ -39,6 +39,7 @@ enum Step {
 }
 
 /// What happens to each record on its way.
+#[derive(Default)]
 pub(super) struct Chain {
     /// The transforms, each with its name.
     steps: Vec<(String, Step)>,
@@ -304,8 +305,14 @@ impl Chain {
         })
     }
 
-    /// Takes out of a source's bad record what the transforms would have hidden.
-    pub(super) fn conceal(&mut self, record: &mut Record) -> Result<()> {
+    /// Whether a transform masks or deletes fields.
+    pub(super) fn hides_fields(&self) -> bool {
+        self.whole.is_some()
+    }
+}
+
+impl Transforms for Chain {
+    fn conceal(&mut self, record: &mut Record) -> Result<()> {
         let Some(whole) = &mut self.whole else {
             return Ok(());
         };
@@ -319,9 +326,7 @@ impl Chain {
         (record.key, record.value) = (key, value);
         Ok(())
     }
-}
 
-impl Transforms for Chain {
     fn apply(
         &mut self,
         record: &Record,

@@ -2,12 +2,31 @@
 
 use std::sync::Arc;
 
+use flow_connector_api::Record;
 use flow_kafka::client::CommitStamp;
 use flow_state::epoch::Epoch;
 use flow_state::{Checkpoints, LocalStore, Result, clock};
 use thalweg_client::murmur2;
 
 const NUMBER: &str = "number";
+
+fn source_of(job: &str) -> u64 {
+    murmur2(job.as_bytes()).into()
+}
+
+/// Whether a record has the stamp of a job, or none, as before release 0.6.0.
+pub(super) fn may_be_of(job: &str, record: &Record) -> bool {
+    let stamp = CommitStamp {
+        source: source_of(job),
+        number: 0,
+        is_in_snapshot: false,
+    };
+    let (name, value) = stamp.header();
+    let source =
+        |value: &Option<Vec<u8>>| Some(value.as_ref()?.split(|it| *it == b'-').next()?.to_vec());
+    let mut stamps = record.headers.iter().filter(|it| it.0 == name);
+    stamps.all(|it| source(&it.1) == source(&value))
+}
 
 /// The stamp of the open commit, or else of the last one.
 pub(super) struct CommitStamps {
@@ -21,7 +40,7 @@ impl CommitStamps {
         let checkpoints = Checkpoints::new(Arc::clone(store), "commits");
         Ok(Self {
             stamp: CommitStamp {
-                source: murmur2(job.as_bytes()).into(),
+                source: source_of(job),
                 number: checkpoints.get(NUMBER)?.unwrap_or(0),
                 is_in_snapshot: false,
             },

@@ -19,13 +19,14 @@ use super::Runtime;
 use super::chain::Chain;
 use super::repair::{Doubt, Repair, has_tables, report, transformed};
 use super::written_keys::WrittenKeys;
+use crate::catalog::contents::Contents;
 use crate::retention::Losses;
 
 const CURRENT_AT: &str = "current at";
 const DOUBT: &str = "doubt";
 const FLOORS: &str = "floors";
 /// The offsets up to which the keys are stored.
-const KEYS_UNTIL: &str = "keys until";
+pub(super) const KEYS_UNTIL: &str = "keys until";
 /// How often an idle sink stores that it is current.
 const STORED_TIME_STEP_MS: i64 = 600_000;
 /// How often a sink without stored keys looks whether its topic is compacted now.
@@ -53,6 +54,10 @@ pub(super) struct DeletionWatch {
 
 /// Whether a key without a record has been deleted. A view can also have filtered the record out.
 async fn needs_keys(runtime: &Runtime<'_>) -> Result<bool> {
+    // A TRUNCATE and a new topic need the keys of a captured table too.
+    if matches!(&runtime.contents, Contents::Captured { key, .. } if !key.is_empty()) {
+        return Ok(true);
+    }
     let policy = CleanupPolicy::read(&runtime.claim.client, &runtime.context.topic).await?;
     Ok(policy.is_compacted == Some(true) && policy.source.is_none())
 }
@@ -104,7 +109,7 @@ impl DeletionWatch {
     /// commit, although it is idle.
     pub(super) async fn advance(
         &mut self,
-        repair: Repair<'_, '_>,
+        mut repair: Repair<'_, '_>,
         is_caught_up: bool,
     ) -> Result<bool, Interruption> {
         if let Some(keys) = &mut self.keys
@@ -126,14 +131,28 @@ impl DeletionWatch {
         if self.keys.is_none() && Instant::now() >= self.policy_due {
             self.policy_due = Instant::now() + POLICY_INTERVAL;
             if needs_keys(repair.runtime).await? {
-                let mut keys = WrittenKeys::new(repair.runtime.checkpoints.clone());
-                Box::pin(repair.recall(&*self.format, &mut keys)).await?;
-                self.has_changes |= !keys.page(&[])?.is_empty();
-                self.keys = Some(keys);
+                self.recall_keys(&mut repair).await?;
                 return Ok(true);
             }
         }
         Ok(step(&self.expiry) != before)
+    }
+
+    /// Returns the stored keys, after storing those of the passed records if there are none.
+    pub(super) async fn recall_keys(
+        &mut self,
+        repair: &mut Repair<'_, '_>,
+    ) -> Result<&mut WrittenKeys, Interruption> {
+        let keys = match self.keys.take() {
+            Some(keys) => keys,
+            None => {
+                let mut keys = WrittenKeys::new(repair.runtime.checkpoints.clone());
+                Box::pin(repair.recall(&*self.format, &mut keys)).await?;
+                self.has_changes |= !keys.page(&[])?.is_empty();
+                keys
+            }
+        };
+        Ok(self.keys.insert(keys))
     }
 
     pub(super) fn checkpoint(&self, runtime: &mut Runtime<'_>, offsets: &Offsets) {

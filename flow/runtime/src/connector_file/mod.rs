@@ -4,9 +4,12 @@
 mod chain;
 mod commit_stamps;
 mod deletions;
+mod dropped;
+mod following;
 mod graph;
 mod order;
 mod repair;
+mod replacement;
 mod schemas;
 mod sink;
 mod source;
@@ -16,6 +19,7 @@ mod table_rows;
 mod written_keys;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -32,9 +36,11 @@ use serde_json::Value;
 use thalweg_client::{Batch, Client, TopicPartition};
 use tokio::time::sleep;
 
-use crate::catalog::contents::Contents;
+use crate::catalog::contents::{self, Contents};
 use crate::job::{ConnectorJob, Control, Environment, Job, Phase, SourceStatus};
 use crate::state::changelog::{self, Changelog};
+use crate::state::owner::Owner;
+pub(crate) use dropped::DroppedTotal;
 use graph::Graph;
 
 /// How long a stop waits for the other system. Giving up is as safe as a crash.
@@ -72,6 +78,10 @@ struct Runtime<'a> {
     changed: BTreeSet<String>,
     /// What the topic of a sink held when that was opened.
     contents: Contents,
+    /// Whether the records are the rows of a table, even if that has no definition.
+    has_rows: bool,
+    /// Whether the sink can follow its table into a new topic.
+    can_follow: bool,
     /// When the transaction began, if one is left open.
     opened_at: Option<Instant>,
     /// Whether the local store has state that is not committed.
@@ -79,6 +89,7 @@ struct Runtime<'a> {
     dead_letters: Option<TopicWriter>,
     has_dead_letters: bool,
     bad_records: u64,
+    dropped: DroppedTotal,
     graph: Graph,
     rows_in: u64,
     rows_out: u64,
@@ -107,12 +118,19 @@ pub(crate) async fn run(
         }
         _ => (claim.changelog.generation().0, checkpoints.all()?),
     };
+    let topic_id = match positions.contains_key(following::FOLLOWS) {
+        true => {
+            file.meta.create_dead_letter_topic(&claim.client).await?;
+            following::await_topic(&claim.client, file.meta.topic(), control).await?
+        }
+        false => create_topics(file, &claim.client).await?,
+    };
     let (log, name) = (Arc::clone(&job.operators.log), job.name.clone());
     let context = Context {
         name: job.name.clone(),
         state,
         topic: file.meta.topic().to_owned(),
-        topic_id: create_topics(file, &claim.client).await?,
+        topic_id,
         directory: directory.clone(),
         secrets: Secrets::of_job(
             &job.name,
@@ -136,11 +154,14 @@ pub(crate) async fn run(
         context: &context,
         control,
         environment,
+        dropped: DroppedTotal::restore(&claim.store)?,
         claim,
         checkpoints,
         positions,
         changed: BTreeSet::new(),
         contents: Contents::Records,
+        has_rows: false,
+        can_follow: connector.follows_table(),
         opened_at: None,
         is_store_ahead: false,
         dead_letters,
@@ -191,12 +212,21 @@ impl Runtime<'_> {
         loop {
             let (started, rows_before) = (clock::now(), self.rows_out);
             self.set_phase(Phase::Starting);
+            self.await_table().await?;
             let result = match &file.direction {
                 Direction::Source(source) => source::run(self, &**source).await,
                 Direction::Sink(sink) => sink::run(self, &**sink).await,
                 Direction::Table(section) => Box::pin(table_host::run(self, section)).await,
             };
+            if matches!(
+                result,
+                Err(Interruption::Connector(_) | Interruption::Job(Error::Failed(_)))
+            ) {
+                self.check_topic().await?;
+            }
             let (cause, pause_min) = match result {
+                // A sink has learned more about its topic, and is opened again for that.
+                Ok(Phase::Starting) => continue,
                 Ok(phase) => return Ok(phase),
                 Err(Interruption::Connector(flow_connector_api::Error::Unavailable(cause))) => {
                     (cause, Duration::ZERO)
@@ -247,6 +277,26 @@ impl Runtime<'_> {
         .await
     }
 
+    /// Whether the table in the topic has another definition than the sink was opened with. The records
+    /// that it has just read may then have other columns.
+    async fn has_new_definition(&self) -> Result<bool, Interruption> {
+        if matches!(self.contents, Contents::Rows(_))
+            && contents::is_starting(&self.claim.client, &self.context.topic).await?
+        {
+            let cause = "the job that writes its topic is starting".to_owned();
+            return Err(flow_connector_api::Error::Unavailable(cause).into());
+        }
+        Ok(self.read_contents().await? != self.contents)
+    }
+
+    fn owner(&self) -> Rc<Owner> {
+        Rc::new(Owner::new(
+            Arc::clone(&self.claim.client),
+            &self.context.name,
+            self.claim.token,
+        ))
+    }
+
     /// Whether a sink copies the table in its topic. Its first start decides that.
     fn holds_table(&mut self) -> bool {
         if self.positions.is_empty() {
@@ -282,6 +332,7 @@ impl Runtime<'_> {
         }
         self.control.status.send_modify(|status| {
             (status.rows_in, status.rows_out) = (self.rows_in, self.rows_out);
+            status.dropped_before = self.dropped.before;
             let counts = [self.rows_in, self.rows_out, self.bad_records];
             let is_source = matches!(self.file.direction, Direction::Source(_));
             status.operators = self.graph.operators(counts, is_source);
@@ -311,11 +362,18 @@ impl Runtime<'_> {
     /// The error with which a bad record stops the connector.
     fn stop_at(&self, origin: &str, record: &Record, cause: &str) -> flow_connector_api::Error {
         let (origin, cause) = self.describe(origin, record, cause);
-        let remedy = match self.contents {
-            Contents::Records => "`meta.dead-letter-topic` or `meta.on-error: skip` would continue",
-            // Without that row, the copy would differ from its table.
-            Contents::Rows(_) | Contents::Captured { .. } => {
-                "change the destination so that it takes this row of the table, and start the connector again"
+        // Without a row of a table, the copy would differ from it.
+        let remedy = match (
+            self.has_rows || self.contents != Contents::Records,
+            &self.file.direction,
+        ) {
+            (false, _) => "`meta.dead-letter-topic` or `meta.on-error: skip` would continue",
+            (true, Direction::Source(_)) => {
+                "change the topic or the transforms so that they take this row of the table, and start the connector again"
+            }
+            (true, Direction::Sink(_) | Direction::Table(_)) => {
+                "change the destination or the transforms so that they take this row of the table, and start the connector \
+                 again, with --reset if the destination is a new one"
             }
         };
         format!("{origin}: {cause}; {remedy}").into()
@@ -399,6 +457,7 @@ impl Runtime<'_> {
             return Ok(());
         }
         self.take_dead_letters()?;
+        self.bad_records = self.dropped.stored;
         self.changed.clear();
         self.positions = self.checkpoints.all()?;
         self.claim.changelog.abort().await
@@ -426,6 +485,7 @@ impl Runtime<'_> {
         mut epoch: Epoch,
     ) -> Result<()> {
         batches.extend(self.take_dead_letters()?);
+        self.dropped.checkpoint(self.bad_records, &mut epoch);
         for name in std::mem::take(&mut self.changed) {
             let value = self
                 .positions

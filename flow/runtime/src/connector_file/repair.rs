@@ -84,14 +84,14 @@ fn missing<'a>(page: &'a [Entry], survey: &mut Survey) -> Result<Vec<&'a Entry>,
 }
 
 impl Repair<'_, '_> {
-    async fn open_topic(&self) -> Result<WholeTopic, Error> {
+    pub(super) async fn open_topic(&self) -> Result<WholeTopic, Error> {
         let (client, topic) = (&self.runtime.claim.client, &self.runtime.context.topic);
         WholeTopic::open(client, topic, true).await
     }
 
     /// Stores the keys of the records that the sink has passed without storing them.
     pub(super) async fn recall(
-        self,
+        &mut self,
         format: &dyn Deletions,
         keys: &mut WrittenKeys,
     ) -> Result<(), Interruption> {
@@ -183,25 +183,32 @@ impl Repair<'_, '_> {
             let event = format.deletion(&tombstone(key), table);
             deletions.extend(transformed(self.chain, format, &event)?);
         }
-        for ((&partition, &offset), records) in std::iter::zip(
-            self.offsets.iter().take(1).cycle(),
-            deletions.chunks(self.records_max),
-        ) {
+        match self.write(&deletions).await {
+            Err(Error::Rejected(cause)) => self.runtime.context.gap(format_args!(
+                "the destination refuses to delete the rows of expired tombstones: {cause}"
+            ))?,
+            written => written?,
+        }
+        Ok(deletions.len())
+    }
+
+    /// Writes records without moving the offsets.
+    pub(super) async fn write(&mut self, records: &[Record]) -> Result<(), Error> {
+        let (&partition, &offset) = self
+            .offsets
+            .first_key_value()
+            .ok_or("the sink reads no partition")?;
+        for records in records.chunks(self.records_max) {
             let batch = Batch {
                 partition,
                 from: offset,
                 to: offset,
                 records,
             };
-            match self.writer.write(batch).await {
-                Err(Error::Rejected(cause)) => self.runtime.context.gap(format_args!(
-                    "the destination refuses to delete the rows of expired tombstones: {cause}"
-                ))?,
-                written => written?,
-            }
+            self.writer.write(batch).await?;
+            self.runtime.rows_out += records.len() as u64;
         }
-        self.runtime.rows_out += deletions.len() as u64;
-        Ok(deletions.len())
+        Ok(())
     }
 }
 

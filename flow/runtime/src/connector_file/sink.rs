@@ -1,12 +1,11 @@
 //! Reads a topic into a sink. An offset is committed after the sink has everything before it.
 
-use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use flow_connect::ErrorPolicy;
-use flow_connector_api::sink::{Batch, Batching, ByKey, Sink, TableRows, Writer};
-use flow_connector_api::source::position;
+use flow_connector_api::sink::{Batch, Batching, ByKey, Deletions, Sink, TableRows, Writer};
+use flow_connector_api::source::{Positions, position};
 use flow_connector_api::table_job::{Interruption, TICK, Transforms};
 use flow_connector_api::{Error, Record};
 use flow_kafka::client::{Polled, Start, TOPIC_ID, TopicReader, epoch_position};
@@ -19,13 +18,19 @@ use super::chain::Chain;
 use super::deletions::DeletionWatch;
 use super::order::{Order, Pending};
 use super::repair::Repair;
-use super::table_rows::Conversion;
+use super::table_rows::{CapturedKeys, Conversion, is_plain_row};
+use super::written_keys::WrittenKeys;
 use crate::catalog::contents::{self, Contents};
 use crate::job::Phase;
-use crate::state::owner::Owner;
 
 /// While a slow sink works through what was read, so that a crash repeats little.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Stands for the partition of records that are in no topic.
+const NO_PARTITION: i32 = -1;
+/// The position that says whether a topic without a definition is a compacted one of JSON rows. Its first
+/// record with a value decides that.
+const HAS_PLAIN_ROWS: &str = "has plain rows";
 
 /// The state of the loop that moves records from the topic to a sink.
 struct Pump<'a, 'b> {
@@ -36,6 +41,9 @@ struct Pump<'a, 'b> {
     /// Set if the topic's stored definition decides how its records are converted.
     form: Option<TableRows>,
     deletions: Option<DeletionWatch>,
+    /// The keys of the converted rows, and how to find those, if the table is not a captured one.
+    row_keys: Option<(WrittenKeys, Box<dyn Deletions>)>,
+    is_compacted: bool,
     /// From the first change of a row on, if the sink reads several partitions.
     order: Option<Order>,
     /// For each partition, the offset before which the sink has everything.
@@ -63,11 +71,16 @@ pub(super) async fn run<'a>(
         true => Start::FromBeginning(0),
         false => Start::FromEnd(0),
     });
+    let (is_replaced, none) = (runtime.is_replaced()?, Positions::new());
     let mut reader = TopicReader::open(
         &client,
         &context.topic,
         &options,
-        &runtime.positions,
+        if is_replaced {
+            &none
+        } else {
+            &runtime.positions
+        },
         Default::default(),
     )
     .await?;
@@ -77,38 +90,70 @@ pub(super) async fn run<'a>(
     if is_new && options.start == Start::FromEnd(0) {
         context.log("starts at the end of its topic; `meta.consumer.offset.start: beginning` would read earlier records too");
     }
-    // The start is fixed before the sink is reached, which may take long.
-    runtime.set_position(TOPIC_ID.to_owned(), Some(reader.id.clone().into()));
-    for (partition, offset) in &reader.starts {
-        runtime.set_position(partition.to_string(), Some((*offset).into()));
+    let followed = form.filter(|_| runtime.can_follow && runtime.contents != Contents::Records);
+    if followed.is_some() {
+        runtime.set_following();
+        runtime.check_topic().await?;
     }
-    runtime.commit(Vec::new(), Epoch::default()).await?;
+    if !is_replaced {
+        // The start is fixed before the sink is reached, which may take long.
+        runtime.set_position(TOPIC_ID.to_owned(), Some(reader.id.clone().into()));
+        for (partition, offset) in &reader.starts {
+            runtime.set_position(partition.to_string(), Some((*offset).into()));
+        }
+        runtime.commit(Vec::new(), Epoch::default()).await?;
+    } else if followed.is_none() {
+        let cause = format!(
+            "topic '{}' was created again; empty the destination, and use --reset",
+            context.topic
+        );
+        return Err(Error::from(cause).into());
+    }
+    let is_compacted = form.is_some() && contents::is_compacted(&client, &context.topic).await?;
+    runtime.has_rows |= is_compacted;
 
     let conversion = form
         .map(|it| Conversion::new(&runtime.contents, it))
         .transpose()?
         .flatten();
     let (mut writer, mut offsets) = (sink.open(context).await?, reader.starts.clone());
-    let has_key = conversion.as_ref().map(Conversion::has_key);
-    if has_key == Some(true) {
+    let has_plain_rows = form.is_some()
+        && runtime.contents == Contents::Records
+        && position(&runtime.positions, HAS_PLAIN_ROWS)? == Some(true);
+    if has_plain_rows {
+        writer.take_plain_rows();
+    } else if conversion.as_ref().is_some_and(Conversion::has_key) {
         writer.replace_by_key();
     }
-    writer.fence_with(Rc::new(Owner::new(
-        client,
-        &context.name,
-        runtime.claim.token,
-    )));
+    writer.fence_with(runtime.owner());
+    // The watch sees the records before they are converted.
+    let (format, row_format): (Option<Box<dyn Deletions>>, _) = match &conversion {
+        Some(Conversion::Captured) => (Some(Box::new(CapturedKeys)), None),
+        Some(rows) if rows.has_key() => (Some(Box::new(ByKey)), writer.deletions()),
+        Some(_) => (None, None),
+        None => (writer.deletions(), None),
+    };
+    let mut chain = Chain::default();
+    chain.conversion = conversion;
+    if let Some(form) = followed {
+        let repair = Repair {
+            runtime,
+            writer: &mut *writer,
+            chain: &mut chain,
+            // The offsets that the destination has may be those of an earlier topic.
+            offsets: &BTreeMap::from([(NO_PARTITION, 0)]),
+            records_max: sink.batching().records_max,
+        };
+        if Box::pin(repair.follow(form, &reader)).await? {
+            return Ok(Phase::Starting);
+        }
+    }
     for (partition, offset) in &mut offsets {
         *offset = writer.resume(*partition, *offset).await?;
         reader.seek(*partition, *offset);
     }
     let epochs = offsets.keys().map(|at| (*at, reader.stored_epochs(*at)));
     let mut deletions = None;
-    // The watch sees the records before they are converted.
-    let format = match has_key {
-        Some(has_key) => has_key.then(|| Box::new(ByKey) as _),
-        None => writer.deletions(),
-    };
     if let Some(format) = format {
         let watch = DeletionWatch::new(runtime, format, [&reader.starts, &offsets], is_new);
         deletions.insert(watch.await?).checkpoint(runtime, &offsets);
@@ -116,11 +161,14 @@ pub(super) async fn run<'a>(
     for (partition, offset) in &offsets {
         runtime.set_position(partition.to_string(), Some((*offset).into()));
     }
-    let mut chain = Chain::load(runtime, &runtime.positions).await?;
-    chain.conversion = conversion;
+    if !file.transforms.is_empty() {
+        chain = Chain::load(runtime, &runtime.positions).await?;
+    }
     let mut pump = Pump {
         form,
         deletions,
+        row_keys: row_format.map(|it| (WrittenKeys::of_rows(runtime.checkpoints.clone()), it)),
+        is_compacted,
         order: None,
         epochs: epochs.collect(),
         chain,
@@ -153,7 +201,11 @@ impl Pump<'_, '_> {
                 && let filled = order.fill(self.runtime, &*watch.format, &mut reader, &mut pending)
                 && filled.await?
             {
-                if !self.write(&mut pending, &reader).await? || self.runtime.control.should_stop() {
+                if self.needs_reopening(&pending).await? {
+                    return Ok(Phase::Starting);
+                } else if !self.write(&mut pending, &reader).await?
+                    || self.runtime.control.should_stop()
+                {
                     return Ok(Phase::Stopped);
                 }
             }
@@ -166,7 +218,9 @@ impl Pump<'_, '_> {
                 let at = *due.get_or_insert(Instant::now() + self.batching.linger);
                 if is_last || bytes >= self.batching.bytes || at <= Instant::now() {
                     (bytes, due) = (0, None);
-                    if !self.write(&mut pending, &reader).await? {
+                    if self.needs_reopening(&pending).await? {
+                        return Ok(Phase::Starting);
+                    } else if !self.write(&mut pending, &reader).await? {
                         return Ok(Phase::Stopped);
                     }
                     self.commit().await?;
@@ -215,30 +269,32 @@ impl Pump<'_, '_> {
         Ok(())
     }
 
+    /// Whether the pending records are of another kind than the sink was opened for.
+    async fn needs_reopening(&mut self, pending: &Pending) -> Result<bool, Interruption> {
+        if self.form.is_none() {
+            return Ok(false);
+        } else if self.runtime.has_new_definition().await? {
+            return Ok(true);
+        }
+        let mut records = pending.values().flat_map(|it| &it.records);
+        if self.runtime.contents == Contents::Records
+            && !self.runtime.positions.contains_key(HAS_PLAIN_ROWS)
+            && let Some(first) = records.find(|it| it.value.is_some())
+        {
+            let is_plain = self.is_compacted && is_plain_row(first);
+            self.runtime
+                .set_position(HAS_PLAIN_ROWS.to_owned(), Some(is_plain.into()));
+            return Ok(is_plain);
+        }
+        Ok(false)
+    }
+
     /// Writes the pending records. Returns false if a stop has left some of them unwritten.
     async fn write(
         &mut self,
         pending: &mut Pending,
         reader: &TopicReader,
     ) -> Result<bool, Interruption> {
-        // The records may have a column that the table has got since the sink was opened.
-        if let Some(form) = self.form {
-            let (client, topic) = (&self.runtime.claim.client, &self.runtime.context.topic);
-            if matches!(self.runtime.contents, Contents::Rows(_))
-                && contents::is_starting(client, topic).await?
-            {
-                let cause = "the job that writes its topic is starting".to_owned();
-                return Err(Error::Unavailable(cause).into());
-            }
-            let now = self.runtime.read_contents().await?;
-            let has_rows = [&now, &self.runtime.contents]
-                .iter()
-                .any(|it| matches!(it, Contents::Rows(_)));
-            if now != self.runtime.contents && (has_rows || form == TableRows::Documents) {
-                let cause = "the table in its topic has a new definition".to_owned();
-                return Err(Error::Unavailable(cause).into());
-            }
-        }
         // After a crash, a sink resumes at the offset in its destination, which is ahead of the
         // checkpoint. So new leader epochs, doubts and keys are committed before their records.
         let (mut has_changed, mut keys, mut deleted) = (false, Epoch::default(), Vec::new());
@@ -249,6 +305,7 @@ impl Pump<'_, '_> {
                 let lacks_from =
                     Some(self.offsets[partition]).filter(|it| *it < reader.holes_end(*partition));
                 has_changed |= watch.check(self.runtime, polled, lacks_from).await?;
+                self.runtime.has_rows |= watch.has_changes;
             }
         }
         if let Some(watch) = self.deletions.as_mut().filter(|it| it.has_changes)
@@ -262,7 +319,7 @@ impl Pump<'_, '_> {
         }
 
         for polled in std::mem::take(pending).into_values() {
-            if !self.deliver(polled).await? {
+            if !self.deliver_with_truncations(polled).await? {
                 return Ok(false);
             }
         }
@@ -293,6 +350,44 @@ impl Pump<'_, '_> {
             self.commit().await?;
         }
         Ok(())
+    }
+
+    /// As [`Self::deliver`]. A sink of documents has no statement for a TRUNCATE, so it deletes each one.
+    async fn deliver_with_truncations(&mut self, mut polled: Polled) -> Result<bool, Interruption> {
+        while matches!(self.chain.conversion, Some(Conversion::Captured))
+            && let Some(at) = polled
+                .records
+                .iter()
+                .position(|it| CapturedKeys.is_truncation(it))
+        {
+            let earlier = Polled {
+                partition: polled.partition,
+                next_offset: polled.records[at].offset.unwrap_or_default(),
+                records: polled.records.drain(..at).collect(),
+                leader_epochs: polled.leader_epochs.clone(),
+            };
+            if !self.deliver(earlier).await? {
+                return Ok(false);
+            }
+            polled.records.remove(0);
+
+            // The later records overwrite or delete the documents of their keys.
+            let later =
+                BTreeSet::from_iter(polled.records.iter().filter_map(|it| it.key.as_deref()));
+            let mut repair = Repair {
+                runtime: self.runtime,
+                writer: &mut *self.writer,
+                chain: &mut self.chain,
+                offsets: &self.offsets,
+                records_max: self.batching.records_max,
+            };
+            let watch = self.deletions.as_mut().expect("the table has a key");
+            let keys = watch.recall_keys(&mut repair).await?;
+            let (stored, _) = keys.plan(&CapturedKeys, polled.records.iter())?;
+            repair.runtime.commit(Vec::new(), stored).await?;
+            Box::pin(repair.delete_all_but(keys, |key| Ok(later.contains(key)))).await?;
+        }
+        self.deliver(polled).await
     }
 
     /// Returns false if a stop has left some of the records unwritten.
@@ -330,13 +425,22 @@ impl Pump<'_, '_> {
                     break;
                 }
                 Err(cause) if input.offset > marked => {
-                    self.runtime.set_aside(&origin, input, &cause)?;
+                    self.set_aside(&origin, input, &cause)?;
                     self.runtime
                         .set_position(mark.clone(), Some(input.offset.into()));
                 }
                 Err(_) => {}
             }
             starts.push(outputs.len());
+        }
+
+        let mut deleted = Vec::new();
+        if let Some((keys, format)) = &mut self.row_keys {
+            let stored;
+            (stored, deleted) = keys.plan(&**format, outputs.iter())?;
+            if !stored.is_empty() {
+                self.commit_with(stored).await?;
+            }
         }
 
         let (count, size) = (starts.len() - 1, self.batching.records_max);
@@ -377,8 +481,7 @@ impl Pump<'_, '_> {
                         .into());
                 }
                 Err(Error::Rejected(cause)) => {
-                    self.runtime
-                        .set_aside(&origin, &inputs[range.start], &cause)?
+                    self.set_aside(&origin, &inputs[range.start], &cause)?
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -389,7 +492,16 @@ impl Pump<'_, '_> {
                 return Ok(false);
             }
         }
+        if let Some((keys, _)) = &mut self.row_keys {
+            keys.remove(deleted);
+        }
         failure.map_or(Ok(true), |error| Err(error.into()))
+    }
+
+    fn set_aside(&mut self, origin: &str, input: &Record, cause: &str) -> Result<(), Interruption> {
+        let mut letter = input.clone();
+        self.chain.conceal(&mut letter)?;
+        Ok(self.runtime.set_aside(origin, &letter, cause)?)
     }
 
     async fn commit(&mut self) -> Result<(), Interruption> {
@@ -411,6 +523,9 @@ impl Pump<'_, '_> {
             state
                 .checkpoints
                 .extend(removals.flat_map(|it| it.checkpoints));
+        }
+        if let Some((keys, _)) = &mut self.row_keys {
+            state.checkpoints.extend(keys.take_removals().checkpoints);
         }
         if let Some(order) = &self.order {
             order.checkpoint(self.runtime);

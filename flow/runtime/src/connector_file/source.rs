@@ -65,6 +65,7 @@ pub(super) async fn run(
     let ((output, input), positions) = (queue(), runtime.positions.clone());
     let host = SourceHost {
         file,
+        job: &context.name,
         client: Arc::clone(client),
         checkpoints: runtime.checkpoints.clone(),
         writers: RefCell::default(),
@@ -77,6 +78,7 @@ pub(super) async fn run(
         // A transform may look back at the topic.
         host.keep(&context.topic, Needed::All).await?;
     }
+    runtime.has_rows = source.captures_tables();
     let control = runtime.control;
     let stamps = source
         .captures_tables()
@@ -278,6 +280,10 @@ impl Pump<'_, '_> {
                 std::mem::take(&mut chunk.writes),
             );
             let (count, mut outputs) = (chunk.records.len() + chunk.bad.len(), Vec::new());
+            // The source's own causes can quote what it has read.
+            for (_, cause) in chunk.bad.iter_mut().filter(|_| self.chain.hides_fields()) {
+                cause.truncate(cause.find([':', '"', '\'', '`']).unwrap_or(cause.len()));
+            }
             for (at, record) in chunk.records.into_iter().enumerate() {
                 let topic = topics.get(at).map_or(&*context.topic, |it| &**it);
                 match self.transform(&record, topic)? {

@@ -14,6 +14,7 @@ use flow_kafka::client::{CommitStamp, Partitions, ReaderOptions, Start, TopicRea
 use flow_state::Checkpoints;
 use thalweg_client::{Batch, Client, TopicPartition, murmur2};
 
+use super::commit_stamps;
 use crate::catalog::Outputs;
 use crate::retention::CapturedTopics;
 
@@ -23,6 +24,7 @@ const FETCH_BYTES: i32 = 256 << 10;
 /// The writers of a source's topics, which the source opens and the pump fills.
 pub(super) struct SourceHost<'a> {
     pub(super) file: &'a Connector,
+    pub(super) job: &'a str,
     pub(super) client: Arc<Client>,
     pub(super) checkpoints: Checkpoints,
     pub(super) writers: RefCell<BTreeMap<String, TopicWriter>>,
@@ -54,6 +56,10 @@ impl Host for SourceHost<'_> {
 
     fn has_transforms(&self) -> bool {
         !self.file.transforms.is_empty()
+    }
+
+    fn has_written(&self, record: &Record) -> bool {
+        commit_stamps::may_be_of(self.job, record)
     }
 
     async fn open(&self, topic: &str, partitions_max: Option<usize>) -> Result<TopicLimits> {

@@ -31,19 +31,29 @@ pub(super) async fn run(
 ) -> Result<Phase, Interruption> {
     let (context, mut section) = (runtime.context, section.clone());
     runtime.contents = runtime.read_contents().await?;
+    section.names_start = runtime.file.meta.names_start();
+    runtime.has_rows = section.format.is_debezium() || !section.key().is_empty();
     let has_rows = section.format != RecordFormat::Raw && !section.format.is_debezium();
     if runtime.holds_table() && has_rows {
         match &runtime.contents {
             Contents::Rows(table) => {
-                if section.key.is_none() && has_key(table)? {
-                    let names = table
+                let key = Vec::from_iter(
+                    table
                         .primary_key
                         .iter()
-                        .map(|at| table.columns[*at].name.clone());
-                    section.key = Some(names.collect());
+                        .map(|at| table.columns[*at].name.clone()),
+                );
+                if section.key.is_none() && has_key(table)? {
+                    section.key = Some(key.clone());
                 }
+                // Transforms, another key and the declared types of JSON are about the records.
+                let takes_rows = runtime.file.transforms.is_empty()
+                    && (section.key().is_empty() || section.key() == key)
+                    && (section.format != RecordFormat::Json || section.columns.is_empty());
+                let stored = table.columns.iter().filter(|it| it.metadata.is_none());
                 section.stored = Some(StoredTable {
-                    columns: table.columns.iter().map(Column::field).collect(),
+                    columns: stored.map(Column::field).collect(),
+                    definition: takes_rows.then(|| (**table).clone()),
                 });
             }
             _ if section.key.is_some() => {}
@@ -60,6 +70,17 @@ pub(super) async fn run(
             }
             Contents::Records => section.awaits_key = true,
             Contents::Captured { .. } => {}
+        }
+    }
+    section.is_captured = runtime.holds_table()
+        && section.format.is_debezium()
+        && matches!(runtime.contents, Contents::Captured { .. });
+    if runtime.can_follow && (section.stored.is_some() || section.is_captured) {
+        runtime.set_following();
+        runtime.check_topic().await?;
+        // The writer's first commit from the new topic replaces the earlier rows.
+        if runtime.is_replaced()? {
+            runtime.start_over();
         }
     }
     let options = runtime.file.meta.reader_options(Start::FromBeginning(0));
@@ -95,6 +116,14 @@ impl TableJob for Runtime<'_> {
 
     async fn commit_offsets(&mut self, offsets: &BTreeMap<i32, i64>) -> flow_state::Result<()> {
         Runtime::commit_offsets(self, offsets, Epoch::default()).await
+    }
+
+    async fn check_definition(&self) -> Result<(), Interruption> {
+        if matches!(self.contents, Contents::Rows(_)) && self.has_new_definition().await? {
+            let cause = "the table in its topic has a new definition".to_owned();
+            return Err(Error::Unavailable(cause).into());
+        }
+        Ok(())
     }
 
     fn has_transforms(&self) -> bool {

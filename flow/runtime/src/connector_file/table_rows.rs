@@ -1,17 +1,36 @@
 //! Gives a sink the rows of a table in the form that it takes, so that its destination equals the table.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use flow_connector_api::sink::TableRows;
+use flow_connector_api::sink::{ByKey, Deletions, Effect, TableRows};
 use flow_connector_api::{Error, Record, Result};
 use flow_format::{Encoder, Format};
 use flow_kafka::table::{RowReader, TableFormat};
 use flow_model::{Changelog, DataType, Field, Kind, Options, Row, Value, print_value};
-use flow_plan::Table;
+use flow_plan::{Column, Table};
 use serde_json::json;
 use serde_json::value::RawValue;
 
 use crate::catalog::contents::Contents;
+
+/// The `op` of a TRUNCATE, as JSON.
+const TRUNCATE: &str = r#""t""#;
+
+/// The key column of a view whose query selects no key.
+#[derive(Clone, Copy)]
+pub(super) struct HiddenKey<'a> {
+    pub(super) name: &'a str,
+    /// Whether the view has one row at most.
+    pub(super) is_constant: bool,
+}
+
+pub(super) fn hidden_key(table: &Table) -> Option<HiddenKey<'_>> {
+    Some(HiddenKey {
+        is_constant: table.options.get("key.hidden")? == "constant",
+        name: &table.columns[*table.primary_key.first()?].name,
+    })
+}
 
 /// Returns whether the rows of a table replace each other. Fails if they change, and no key tells which.
 pub(super) fn has_key(table: &Table) -> Result<bool> {
@@ -19,8 +38,8 @@ pub(super) fn has_key(table: &Table) -> Result<bool> {
         Changelog::Append => Ok(false),
         _ if !table.primary_key.is_empty() => Ok(true),
         _ => Err(format!(
-            "the rows of table `{}` change, but no column is their key, so its copy could not follow; select all columns \
-             of its GROUP BY, or name the key, as in CREATE TABLE name (PRIMARY KEY (id) NOT ENFORCED) AS SELECT …",
+            "the rows of table `{}` change, but no column is their key, so its copy could not follow; \
+             CREATE OR REPLACE MATERIALIZED VIEW gives it one, and a declared table needs a PRIMARY KEY",
             table.name
         )
         .into()),
@@ -159,12 +178,17 @@ impl Conversion {
     pub(super) fn new(contents: &Contents, form: TableRows) -> Result<Option<Self>> {
         let table = match (contents, form) {
             (Contents::Rows(table), _) => table,
-            (Contents::Captured { has_key: true }, TableRows::Documents) => {
+            (Contents::Captured { key, .. }, TableRows::Documents) if !key.is_empty() => {
                 return Ok(Some(Self::Captured));
             }
             (Contents::Captured { .. } | Contents::Records, _) => return Ok(None),
         };
-        let stored = (0..table.columns.len()).filter(|at| table.columns[*at].metadata.is_none());
+        // The id of a document has its hidden key.
+        let omitted = hidden_key(table)
+            .filter(|_| form == TableRows::Documents)
+            .map(|it| it.name);
+        let is_stored = |it: &Column| it.metadata.is_none() && Some(&*it.name) != omitted;
+        let stored = (0..table.columns.len()).filter(|at| is_stored(&table.columns[*at]));
         let key =
             has_key(table)?.then(|| Object::new(table, table.primary_key.iter().copied(), form));
         Ok(Some(Self::Rows(Box::new(Rows {
@@ -187,7 +211,7 @@ impl Conversion {
     /// The inner error is a bad record.
     pub(super) fn apply(&mut self, record: &Record) -> Result<Result<Vec<Record>, String>> {
         let Self::Rows(rows) = self else {
-            return document_of_event(record);
+            return Ok(document_of_event(record));
         };
         let changes = rows.reader.read(record).map_err(|error| match error {
             flow_state::Error::Interrupted(cause) => Error::Unavailable(cause),
@@ -197,24 +221,64 @@ impl Conversion {
     }
 }
 
-fn document_of_event(record: &Record) -> Result<Result<Vec<Record>, String>> {
+/// Returns the members of a JSON object.
+fn members(json: &[u8]) -> serde_json::Result<BTreeMap<Cow<'_, str>, &RawValue>> {
+    serde_json::from_slice(json)
+}
+
+/// Whether a record is a row as a JSON object with a key, and not an event or a statement about one.
+pub(super) fn is_plain_row(record: &Record) -> bool {
+    let key = record.key.as_deref().and_then(|it| str::from_utf8(it).ok());
+    let Some(Ok(members)) = record.value.as_deref().map(members) else {
+        return false;
+    };
+    let others: [&[&str]; 4] = [
+        &["op", "source"],
+        &["schema", "payload"],
+        &["Insert"],
+        &["Upsert"],
+    ];
+    key.is_some_and(|it| !it.contains('\0'))
+        && !others
+            .iter()
+            .any(|names| names.iter().all(|it| members.contains_key(*it)))
+}
+
+/// The deletions of a captured table whose rows become documents.
+pub(super) struct CapturedKeys;
+
+impl Deletions for CapturedKeys {
+    fn is_truncation(&self, record: &Record) -> bool {
+        // The search spares other records a second parse.
+        let value = record.value.as_deref().unwrap_or_default();
+        str::from_utf8(value).is_ok_and(|it| it.contains(TRUNCATE))
+            && members(value).is_ok_and(|it| it.get("op").is_some_and(|it| it.get() == TRUNCATE))
+    }
+
+    fn effect(&self, record: &Record) -> Effect {
+        match self.is_truncation(record) {
+            true => Effect::Other,
+            false => ByKey.effect(record),
+        }
+    }
+}
+
+/// A TRUNCATE gives no record, because the sink deletes its documents by their stored keys.
+fn document_of_event(record: &Record) -> Result<Vec<Record>, String> {
     let Some(value) = &record.value else {
-        return Ok(Ok(vec![record.clone()]));
+        return Ok(vec![record.clone()]);
     };
-    let event: BTreeMap<&str, &RawValue> = match serde_json::from_slice(value) {
-        Ok(event) => event,
-        Err(cause) => return Ok(Err(format!("the record is no change event: {cause}"))),
-    };
-    let member = |name| {
+    let event =
+        members(value).map_err(|cause| format!("the record is no change event: {cause}"))?;
+    let member = |name: &str| {
         event
             .get(name)
             .map(|it| it.get())
             .filter(|it| *it != "null")
     };
-    if member("op") == Some(r#""t""#) {
-        return Err("the table was truncated, which its documents cannot follow; delete the index, write the table into a new \
-            topic, and start the sink with --reset".into());
+    if member("op") == Some(TRUNCATE) {
+        return Ok(Vec::new());
     }
     let after = member("after").map(|it| it.as_bytes().to_vec());
-    Ok(Ok(vec![record.with_value(after)]))
+    Ok(vec![record.with_value(after)])
 }

@@ -10,8 +10,9 @@ use flow_connector_api::sink::{Deletions, Effect};
 use flow_state::epoch::Epoch;
 use flow_state::{Checkpoints, Result};
 
-/// An entry's name is this byte and the key. Its value names the key's table.
-const PREFIX: u8 = 0;
+/// An entry's name is one of these bytes and the key. Its value names the key's table.
+const OF_RECORDS: u8 = 0;
+const OF_ROWS: u8 = 1;
 const PAGE_BYTES: usize = 256 << 10;
 
 /// A key, and what [`Effect::Writes`] has said of its table.
@@ -20,32 +21,43 @@ pub(super) type Entry = (Vec<u8>, Vec<u8>);
 /// The stored keys, and the removals that the next commit takes along.
 pub(super) struct WrittenKeys {
     checkpoints: Checkpoints,
+    prefix: u8,
     removed: BTreeSet<Vec<u8>>,
 }
 
-fn name(key: &[u8]) -> Vec<u8> {
-    [&[PREFIX], key].concat()
-}
-
 impl WrittenKeys {
+    /// Returns the keys as the records of the topic have them.
     pub(super) fn new(checkpoints: Checkpoints) -> Self {
         Self {
             checkpoints,
+            prefix: OF_RECORDS,
             removed: BTreeSet::new(),
         }
     }
 
+    /// Returns the keys of a table's converted rows. Unlike the others, they need no schema to be read.
+    pub(super) fn of_rows(checkpoints: Checkpoints) -> Self {
+        Self {
+            prefix: OF_ROWS,
+            ..Self::new(checkpoints)
+        }
+    }
+
+    fn name(&self, key: &[u8]) -> Vec<u8> {
+        [&[self.prefix], key].concat()
+    }
+
     pub(super) fn table(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        self.checkpoints.bulk_value(&name(key))
+        self.checkpoints.bulk_value(&self.name(key))
     }
 
     /// Returns the first entries, or those that follow an earlier page.
     pub(super) fn page(&self, earlier: &[Entry]) -> Result<Vec<Entry>> {
         let from = earlier.last().map(|it| [&it.0[..], &[0]].concat());
-        let from = name(&from.unwrap_or_default());
+        let from = self.name(&from.unwrap_or_default());
         let mut page = self
             .checkpoints
-            .bulk_page(&from, &[PREFIX + 1], PAGE_BYTES)?;
+            .bulk_page(&from, &[self.prefix + 1], PAGE_BYTES)?;
         for (name, _) in &mut page {
             name.remove(0);
         }
@@ -74,7 +86,7 @@ impl WrittenKeys {
         for (key, table) in written {
             self.removed.remove(key);
             if self.table(key)?.as_ref() != Some(&table) {
-                let name = self.checkpoints.bulk_key(&name(key));
+                let name = self.checkpoints.bulk_key(&self.name(key));
                 epoch.checkpoints.push((name, Some(table)));
             }
         }
@@ -90,7 +102,7 @@ impl WrittenKeys {
     /// Returns the removals since the last call, as the changes of a commit.
     pub(super) fn take_removals(&mut self) -> Epoch {
         let names = std::mem::take(&mut self.removed).into_iter();
-        let names = names.map(|key| name(&key));
+        let names = names.map(|key| self.name(&key));
         Epoch {
             checkpoints: Vec::from_iter(names.map(|it| (self.checkpoints.bulk_key(&it), None))),
             ..Epoch::default()

@@ -31,6 +31,13 @@ pub struct Assessment {
 }
 
 impl Assessment {
+    /// Whether all further results of a sink depend on state that the replay rebuilds from the whole input.
+    /// The script cannot show whether that is the state which Flink had.
+    pub(crate) fn rebuilds_state(&self) -> bool {
+        std::iter::zip(&self.derivations, &self.boundaries)
+            .any(|(it, boundary)| *boundary == Boundary::Offsets && !it.stored_sources.is_empty())
+    }
+
     /// Fails if there is no way to tell how far Flink has read.
     pub(crate) fn of(job: &Job) -> Result<Self, String> {
         let plan = &job.plan;

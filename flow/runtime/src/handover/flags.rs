@@ -23,6 +23,7 @@ pub struct TakeoverFlags {
     #[arg(long, value_name = "PATH", requires = "take_over")]
     savepoint: Vec<PathBuf>,
     /// First compare the results of the replay with what Flink wrote, and stop if they differ.
+    /// Aggregates, joins and top-N are compared without this flag, unless --allow-inexact is given.
     #[arg(long, requires = "take_over")]
     verify: bool,
     /// Go on with a warning where results may be repeated, missing or different.

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use flow_connect::{Connector, Direction, ErrorPolicy, TransformSpec};
+use flow_connector_api::table_sink::RecordFormat;
 use thalweg_smartmodule_host::native::Native;
 
 /// The default of the brokers' `transaction.max.timeout.ms`.
@@ -46,6 +47,16 @@ impl ConnectorJob {
             written.push(topic.to_owned());
         }
         (read, written)
+    }
+
+    /// Whether it is a sink that goes on by itself when the table in its topic is replaced.
+    pub fn follows_table(&self) -> bool {
+        self.file.transforms.is_empty()
+            && match &self.file.direction {
+                Direction::Source(_) => false,
+                Direction::Sink(sink) => sink.table_rows().is_some() && self.file.meta.resumes(),
+                Direction::Table(section) => section.format != RecordFormat::Raw,
+            }
     }
 
     /// Returns the consumer group that the file names.

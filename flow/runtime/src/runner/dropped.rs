@@ -5,23 +5,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use flow_state::epoch::Epoch;
-use flow_state::{Checkpoints, LocalStore, Result, clock};
+use flow_state::{LocalStore, Result, clock};
 
+use crate::connector_file::DroppedTotal;
 use crate::job::JobStatus;
 
 /// The shortest time between two warnings.
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// The checkpoint with the number of rows that all runs have dropped.
-const OWNER: &str = "dropped";
-const TOTAL: &str = "rows";
-
 /// Remembers how many rows were dropped, and what the log has said about them, to limit its warnings.
 pub(super) struct DroppedRows {
     job: String,
-    /// Those of earlier runs, and those of this run that are in the checkpoint.
+    /// Those of earlier runs.
     pub(super) before: u64,
-    stored: u64,
+    total: DroppedTotal,
     /// The counts of the last warning, and its time.
     reported: Vec<(u64, &'static str)>,
     reported_at: Option<Instant>,
@@ -30,23 +27,19 @@ pub(super) struct DroppedRows {
 
 impl DroppedRows {
     pub(super) fn new(job: &str, store: &Arc<LocalStore>) -> Result<Self> {
-        let before = Checkpoints::new(Arc::clone(store), OWNER).get(TOTAL)?;
+        let total = DroppedTotal::restore(store)?;
         Ok(Self {
             job: job.to_owned(),
-            before: before.unwrap_or(0),
-            stored: 0,
+            before: total.before,
+            total,
             reported: Vec::new(),
             reported_at: None,
             has_reported_expiry: false,
         })
     }
 
-    /// Stores the total with the positions behind the rows, so that a restart counts none twice.
     pub(super) fn checkpoint(&mut self, in_this_run: u64, epoch: &mut Epoch) {
-        if std::mem::replace(&mut self.stored, in_this_run) != in_this_run {
-            let total = self.before + in_this_run;
-            epoch.checkpoint(Checkpoints::key_of(OWNER, TOTAL), &total);
-        }
+        self.total.checkpoint(in_this_run, epoch);
     }
 
     /// Warns if the counts have grown. The last report of a run does not wait for the interval.

@@ -85,9 +85,8 @@ impl Takeover<'_> {
         let activity = context.runtime.block_on(watching)?;
         let mut survey = Survey::take(job, &assessment, context, control)?;
         let mut doubts = std::mem::take(&mut survey.doubts);
-        let comparison = job
-            .takeover
-            .verify
+        let comparison = (job.takeover.verify
+            || (assessment.rebuilds_state() && !job.takeover.allow_inexact))
             .then(|| Comparison::new(&job.plan, &assessment, &mut doubts));
         doubts.settle(job.takeover.allow_inexact)?;
 

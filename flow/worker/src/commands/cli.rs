@@ -127,6 +127,9 @@ pub(super) enum Command {
         /// sinks get their rows again.
         #[arg(long)]
         reset: bool,
+        /// Do not ask for confirmation. Resetting a job without a terminal needs it.
+        #[arg(short, long)]
+        yes: bool,
         #[command(flatten)]
         change: ChangeFlags,
         #[command(flatten)]

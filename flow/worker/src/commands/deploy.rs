@@ -1,7 +1,5 @@
 //! `deploy`, `pause`, `resume` and `delete`: the commands that change what workers run.
 
-use std::io::IsTerminal;
-
 use flow_runtime::change::ChangeFlags;
 use flow_runtime::job::Job;
 use flow_runtime::script::{Purpose, Script};
@@ -11,6 +9,7 @@ use flow_state::names::{jobs_topic, program, topic_name};
 use flow_state::{Error, Result, clock};
 
 use super::arguments::{Connection, ScriptFile};
+use super::confirmation::confirm;
 use super::print;
 use crate::fleet::leftovers;
 use crate::fleet::proposal::Proposal;
@@ -37,35 +36,33 @@ pub(super) struct Options {
     pub(super) dry_run: bool,
     pub(super) reset: bool,
     pub(super) allow_password: bool,
+    pub(super) is_confirmed: bool,
 }
 
 pub(super) async fn deploy(
     file: &ScriptFile,
     connection: &Connection,
-    Options {
-        dry_run,
-        reset,
-        allow_password,
-    }: Options,
+    options: Options,
     change: ChangeFlags,
     variables: Vec<(String, String)>,
 ) -> Result<()> {
     let mut file = file.clone();
     file.restored.clone_from(&change.from_savepoint);
     file.policy.variables.clone_from(&variables);
-    let (mut script, mut job) = file.compile(connection, Purpose::DEPLOY.resetting(reset))?;
+    let (mut script, mut job) =
+        file.compile(connection, Purpose::DEPLOY.resetting(options.reset))?;
     job.change = change;
     job.operators.check_syntax()?;
     script.bundle.variables = variables;
     job.check_deployable(&script.file)?;
-    if !allow_password {
+    if !options.allow_password {
         job.check_passwords(&script.text)?;
     }
     let (mut registry, cluster) = (
         connection.registry().await?,
         connection.config_or_default()?,
     );
-    store(&mut registry, &cluster, script, &job, dry_run, reset).await
+    store(&mut registry, &cluster, script, &job, options).await
 }
 
 async fn store(
@@ -73,8 +70,12 @@ async fn store(
     cluster: &ClusterConfig,
     script: Script,
     job: &Job,
-    dry_run: bool,
-    reset: bool,
+    Options {
+        dry_run,
+        reset,
+        is_confirmed,
+        ..
+    }: Options,
 ) -> Result<()> {
     let proposal = Proposal::new(registry, cluster, script, job, reset).await?;
     let (name, outcome) = (&job.name, proposal.outcome());
@@ -84,6 +85,20 @@ async fn store(
         return print(format_args!("job '{name}' is unchanged"));
     } else if dry_run {
         return print(format_args!("job '{name}' would be {outcome}"));
+    }
+    if reset
+        && (proposal.exists
+            || registry
+                .client
+                .find_topic(&topic_name(name))
+                .await?
+                .is_some())
+    {
+        confirm(
+            is_confirmed,
+            &format!("Discard the state of job '{name}' and start it over?"),
+            &format!("job '{name}' was not reset"),
+        )?;
     }
     let remark = match (proposal.deployment.is_paused, proposal.plan.replays) {
         (true, _) => "; it stays paused".to_owned(),
@@ -164,22 +179,13 @@ pub(super) async fn delete(
     {
         return Err(not_deployed(name));
     }
-    if !keep_state && !is_confirmed {
-        if !std::io::stdin().is_terminal() {
-            let refusal = format!(
-                "job '{name}' and its state were not deleted, because there is no terminal to confirm it on; pass --yes"
-            );
-            return Err(refusal.into());
-        }
-        eprint!("Delete job '{name}' and its state? [y/N] ");
-        let reply = std::io::stdin()
-            .lines()
-            .next()
-            .and_then(Result::ok)
-            .unwrap_or_default();
-        if !matches!(reply.trim().to_lowercase().as_str(), "y" | "yes") {
-            return Err("nothing was deleted".to_owned().into());
-        }
+    confirm(
+        keep_state || is_confirmed,
+        &format!("Delete job '{name}' and its state?"),
+        &format!("job '{name}' and its state were not deleted"),
+    )?;
+    if !keep_state && !is_deployed {
+        leftovers::check_outboxes(registry, name).await?;
     }
     let leftover = match jobs.get::<Deployment>(name) {
         Ok(Some(deployment)) if keep_state => deployment.script.leftover(name),

@@ -3,6 +3,7 @@
 mod arguments;
 mod cli;
 mod client_properties;
+mod confirmation;
 mod deploy;
 mod inspect;
 mod list;
@@ -147,6 +148,7 @@ fn execute(
                 dry_run,
                 allow_password,
                 reset,
+                yes,
                 env,
                 change,
                 takeover,
@@ -156,6 +158,7 @@ fn execute(
                     dry_run,
                     reset,
                     allow_password,
+                    is_confirmed: yes,
                 };
                 deploy::deploy(&script, &connection, options, change, env).await
             }

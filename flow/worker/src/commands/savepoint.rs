@@ -12,6 +12,7 @@ use flow_state::{Error, Result, clock};
 use indicatif::HumanBytes;
 
 use super::arguments::{Connection, ScriptFile};
+use super::confirmation::confirm;
 use super::{list, print};
 use crate::fleet::registry::{Deployment, Registry};
 use crate::fleet::requests::{Work, ask};
@@ -43,6 +44,9 @@ pub(super) enum SavepointCommand {
         job: String,
         /// The savepoint's name.
         name: String,
+        /// Do not ask for confirmation. Without a terminal, this is required.
+        #[arg(short, long)]
+        yes: bool,
     },
 }
 
@@ -109,8 +113,13 @@ pub(super) async fn execute(command: SavepointCommand, connection: &Connection) 
                 rows.into_iter(),
             ))
         }
-        SavepointCommand::Delete { job, name } => {
+        SavepointCommand::Delete { job, name, yes } => {
             let savepoint = Savepoint::new(&job, &name)?;
+            confirm(
+                yes,
+                &format!("Delete {savepoint}?"),
+                &format!("{savepoint} was not deleted"),
+            )?;
             savepoint.delete(&home.client).await?;
             print(format_args!("{savepoint} deleted"))
         }

@@ -149,6 +149,13 @@ impl Dependents {
                 .filter(|_| starts_over);
             let objection = |reader: &Job| {
                 let name = &reader.name;
+                if reader
+                    .connector
+                    .as_ref()
+                    .is_some_and(|it| it.follows_table())
+                {
+                    return None;
+                }
                 let broken = lost.iter().find(|(topic, column, new)| {
                     reader.plan.sources.iter().any(|it| {
                         kafka::reads(&it.table, cluster, topic) && is_broken(it, column, new)

@@ -459,7 +459,7 @@ fn commands_leave_what_needs_a_secret_to_a_worker() {
     fleet
         .workspace
         .write("edit.sql", script.replace("SELECT k,", "SELECT k + 1,"));
-    assert!(command("deploy edit.sql --name job --reset", 0).contains("repair  `totals`"));
+    assert!(command("deploy edit.sql --name job --reset --yes", 0).contains("repair  `totals`"));
     command("resume job", 0);
     postgres.shows(totals, "2|2");
     command("deploy job.sql --from-savepoint first", 0);

@@ -204,7 +204,6 @@ fn verification_finds_a_difference_before_anything_is_written() {
     let outputs = [COPIES, TOTALS, TUMBLING, RUNNING];
     let rig = Rig::new(&outputs, 900);
     rig.run("flink", 900);
-    sales::produce(&rig.broker, 900..1500);
     let verify = || rig.workspace.flow(&format!("{TAKE_OVER} --verify"));
 
     rig.workspace.write(
@@ -212,9 +211,11 @@ fn verification_finds_a_difference_before_anything_is_written() {
         rig.script
             .replace("COUNT(*), SUM(id)", "COUNT(*), SUM(id) + k / 4"),
     );
-    verify().fails_with(
+    // An aggregate is compared without the flag.
+    rig.workspace.flow(TAKE_OVER).fails_with(
         "`moved_totals` has 4 equal rows, and 1 that only Flink gives, such as +I[4, 180, 81270]",
     );
+    sales::produce(&rig.broker, 900..1500);
     rig.workspace.write("job.sql", &rig.script);
     rig.commit(301);
     verify().fails_with("`moved_copies` has 900 equal rows, and 3 that only the replay gives");

@@ -393,7 +393,7 @@ fn a_job_that_starts_over_replaces_the_rows_of_its_own_topic_only() {
     ] {
         let script = format!("CREATE TABLE c AS {query}");
         cluster.workspace.write("c.sql", &script);
-        cluster.flow("deploy --reset c.sql").succeeds();
+        cluster.flow("deploy --reset --yes c.sql").succeeds();
         cluster.becomes("SELECT * FROM c ORDER BY a", rows);
         let configs = runtime.block_on(client.topic_configs("c")).unwrap();
         assert_eq!(configs["cleanup.policy"], policy);
@@ -528,7 +528,7 @@ fn a_table_is_never_confused_with_a_part_or_the_history_of_its_rows() {
         let state = cluster.flow("describe c").succeeds();
         state.contains("topic 'c' was deleted")
     });
-    cluster.flow("deploy --reset c.sql").succeeds();
+    cluster.flow("deploy --reset --yes c.sql").succeeds();
     cluster.becomes("SELECT sum(n) AS n FROM c", "n\n2\n");
     cluster.broker.produce("src", &[r#"{"g":2}"#]);
     cluster.becomes("SELECT sum(n) AS n FROM c", "n\n3\n");

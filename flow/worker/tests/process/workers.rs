@@ -64,7 +64,7 @@ fn a_job_is_deployed_paused_resumed_reset_and_deleted() {
         "job.sql",
         script(&broker).replace("COUNT(*), SUM(v)", "COUNT(*), MAX(v)"),
     );
-    flow("deploy job.sql --reset").succeeds();
+    flow("deploy job.sql --reset --yes").succeeds();
     wait_until("the job has started over", || {
         broker.values("totals").len() == 420
     });

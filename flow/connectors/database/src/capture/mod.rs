@@ -22,6 +22,7 @@ pub(crate) use notice::Notice;
 pub(crate) use progress::{Demand, Progress, tables_with_rows};
 pub(crate) use reader::{Database, Events, Pages, is_finished, read};
 pub use request::{Extent, Policy, Request, TableFilter, Truncation};
+pub(crate) use request::{column_in, unknown_exclusion};
 pub use row::{Change, Column, Image, Kind, Layout, Names, Origin};
 pub(crate) use row::{Key, KeyPart, Parent};
 

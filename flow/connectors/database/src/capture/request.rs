@@ -19,6 +19,8 @@ pub struct Request {
     pub columns: Option<Vec<Option<String>>>,
     /// The columns that the consumer reads as numbers, so that 1.5 and 1.50 are the same to it.
     pub numeric_columns: Vec<String>,
+    /// What a consumer of all columns does not get, as in `exclude-columns`.
+    pub excluded: Vec<String>,
     /// Rows, changes or both.
     pub extent: Extent,
     /// The most rows that one query of a snapshot reads.
@@ -73,6 +75,24 @@ impl Request {
             None => (0..names.len()).map(Some).collect(),
         }
     }
+}
+
+/// Returns the column that an entry `[SCHEMA.]TABLE.COLUMN` names, if it is about this table.
+pub(crate) fn column_in<'a>(entry: &'a str, [schema, table]: &Names) -> Option<&'a str> {
+    let of_table = |rest: &'a str| rest.strip_prefix(table.as_str())?.strip_prefix('.');
+    let qualified = entry
+        .strip_prefix(schema.as_str())
+        .and_then(|it| of_table(it.strip_prefix('.')?));
+    qualified.or_else(|| of_table(entry))
+}
+
+/// Explains why an entry of `exclude-columns` stops a source. After a rename or a typing error, the values
+/// would be in the topic.
+pub(crate) fn unknown_exclusion(entry: &str) -> String {
+    format!(
+        "`exclude-columns` names {entry}, but no captured table has that column; write TABLE.COLUMN as the database \
+         spells them. If it was renamed or dropped, correct the entry, and start the source with --reset"
+    )
 }
 
 /// What is read of a table.

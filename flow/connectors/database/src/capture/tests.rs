@@ -299,6 +299,7 @@ async fn read_table(
         tells_apart: [true; 2],
         columns: None,
         numeric_columns: Vec::new(),
+        excluded: Vec::new(),
         extent: Extent::Snapshot,
         chunk_rows,
         policy: Policy::Stop,

@@ -143,6 +143,7 @@ impl CdcTable {
             tells_apart: are_patterns.map(|is_pattern| is_pattern || !keys_overlap),
             columns: None,
             numeric_columns: numeric.map(|it| it.name.clone()).collect(),
+            excluded: Vec::new(),
             extent: match mode {
                 "initial" => Extent::Everything,
                 "snapshot" => Extent::Snapshot,

@@ -202,7 +202,7 @@ impl<'a> Template<'a> {
             Action::Insert | Action::Upsert => (writable.collect(), &[][..]),
             Action::Update | Action::UpdateIfPresent => (writable.collect(), &shape.key[..]),
             Action::Move => (shape.others().collect(), &shape.key[..]),
-            Action::Delete => (Vec::new(), &shape.key[..]),
+            Action::Delete | Action::DeleteWithNulls => (Vec::new(), &shape.key[..]),
         };
         Ok(Self {
             shape,
@@ -218,7 +218,7 @@ impl<'a> Template<'a> {
             Action::Insert | Action::Upsert | Action::Delete => {
                 ROWS_MAX.min(PARAMETERS_MAX / self.columns.len().max(1))
             }
-            Action::Update | Action::UpdateIfPresent | Action::Move => 1,
+            Action::Update | Action::UpdateIfPresent | Action::Move | Action::DeleteWithNulls => 1,
         }
     }
 
@@ -230,8 +230,13 @@ impl<'a> Template<'a> {
             let values = each_row(&stored(&|_| "?".to_owned()), "), (");
             format!("INSERT INTO {table} ({}) VALUES ({values})", stored(&name))
         };
+        let equals = if self.shape.action == Action::DeleteWithNulls {
+            "<=>"
+        } else {
+            "="
+        };
         let same_key = join(self.compared.iter().copied(), " AND ", |at| {
-            format!("{} = {}", name(at), self.columns[at].placeholder())
+            format!("{} {equals} {}", name(at), self.columns[at].placeholder())
         });
 
         match (self.shape.action, self.compared) {
@@ -249,7 +254,7 @@ impl<'a> Template<'a> {
                 let keys = each_row(&self.columns[*at].placeholder(), ", ");
                 format!("DELETE FROM {table} WHERE {} IN ({keys})", name(*at))
             }
-            (Action::Delete, _) => {
+            (Action::Delete | Action::DeleteWithNulls, _) => {
                 format!("DELETE FROM {table} WHERE {}", each_row(&same_key, " OR "))
             }
         }

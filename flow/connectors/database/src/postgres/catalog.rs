@@ -13,6 +13,8 @@ pub struct Column {
     pub sql_type: String,
     /// Its type with domains resolved.
     pub(crate) base_type: Type,
+    /// Whether it is in the primary key.
+    pub(crate) is_key: bool,
     /// Whether the database computes it from the other columns.
     pub(crate) is_generated: bool,
     /// Whether it is `GENERATED ALWAYS AS IDENTITY`, which an INSERT can set and an UPDATE cannot.
@@ -114,7 +116,8 @@ async fn columns(client: &Client, oid: u32) -> Result<Vec<Column>> {
                     CASE typtype WHEN 'd' THEN typtypmod ELSE modifier END,
                     CASE typtype WHEN 'd' THEN suffix ELSE suffix || '[]' END, depth + 1
                 FROM chain JOIN pg_type ON oid = type WHERE typtype = 'd' OR typcategory = 'A' AND typelem <> 0)
-            SELECT format_type(type, modifier) || suffix FROM chain ORDER BY depth DESC LIMIT 1)
+            SELECT format_type(type, modifier) || suffix FROM chain ORDER BY depth DESC LIMIT 1),
+            EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary AND attnum = ANY (indkey))
         FROM pg_attribute WHERE attrelid = $1 AND attnum > 0 AND NOT attisdropped ORDER BY attnum";
     let rows = client
         .query_typed(query, &[(&oid, types::Type::OID)])
@@ -125,6 +128,7 @@ async fn columns(client: &Client, oid: u32) -> Result<Vec<Column>> {
         sql_type: row.get(1),
         is_generated: row.get(2),
         is_always_identity: row.get(3),
+        is_key: row.get(5),
         base_type: Type::parse(row.get(4)),
     });
     Ok(columns.collect())

@@ -120,7 +120,11 @@ impl TableWriter {
         let is_diverted = match shape.action {
             Action::Insert => falls_short && prepared.may_divert,
             Action::Upsert => finds_stray_row().await? > 0,
-            Action::Update | Action::UpdateIfPresent | Action::Move | Action::Delete => false,
+            Action::Update
+            | Action::UpdateIfPresent
+            | Action::Move
+            | Action::Delete
+            | Action::DeleteWithNulls => false,
         };
 
         // A table that is only added to can have its rows anywhere, so only a deletion is refused.
@@ -270,6 +274,14 @@ fn sql(shape: &Shape, table: &Table) -> Result<Prepared> {
             (text, shape.needs_row().then_some(cause))
         }
         Action::Delete if shape.key.is_empty() => (format!("DELETE FROM {only}{table}"), None),
+        Action::DeleteWithNulls => {
+            let same = |at: usize| format!("t.{} IS NOT DISTINCT FROM {}", names[at], value(at));
+            let matches = join(shape.key.iter().copied(), " AND ", same);
+            (
+                format!("DELETE FROM {only}{table} AS t USING {rows} WHERE {matches}"),
+                None,
+            )
+        }
         Action::Delete => {
             let matches = matches(&shape.key);
             let text = format!("DELETE FROM {only}{table} AS t USING {rows} WHERE {matches}");
@@ -295,7 +307,8 @@ fn sql(shape: &Shape, table: &Table) -> Result<Prepared> {
         | Action::Update
         | Action::UpdateIfPresent
         | Action::Move
-        | Action::Delete => None,
+        | Action::Delete
+        | Action::DeleteWithNulls => None,
     };
     Ok(Prepared {
         search: search.map(|from| format!("SELECT FROM {from} LIMIT 1")),

@@ -88,9 +88,11 @@ enum Type {
 
 /// Converts the records of a topic to changes of tables.
 pub(super) struct Decoder<'a> {
-    dialect: Dialect,
+    pub(super) dialect: Dialect,
     /// Replaces the table that a record names.
-    table: Option<&'a str>,
+    pub(super) table: Option<&'a str>,
+    /// The key column of a view whose query selects no key.
+    pub(super) hidden_key: Option<String>,
     shapes: Vec<Rc<Shape>>,
     pub(super) envelopes: EnvelopeReader<'a>,
     /// How many are read. With several, only the records of one key are in order.
@@ -129,6 +131,7 @@ impl<'a> Decoder<'a> {
         Self {
             dialect,
             table,
+            hidden_key: None,
             shapes: Vec::new(),
             envelopes: EnvelopeReader::new(dialect, hints),
             partitions: 0,
@@ -203,6 +206,12 @@ impl<'a> Decoder<'a> {
                     .enumerate()
                     .find(|(at, name)| find(columns, name, *at).is_none());
                 if let Some((_, name)) = missing.filter(|_| !columns.is_empty()) {
+                    if self.hidden_key.as_deref() == Some(name) {
+                        return Err(Error::Unavailable(format!(
+                            "the view selects no key, so table {table} needs its column {name}; the connector continues after \
+                             ALTER TABLE {table} ADD COLUMN {name} varchar(32) UNIQUE"
+                        )));
+                    }
                     return Err(Error::Unavailable(format!(
                         "table {table} has no column {name:?}, which the source table has; the connector continues after ALTER TABLE {table} ADD COLUMN"
                     )));

@@ -16,6 +16,8 @@ const LIFETIME: Duration = Duration::from_millis(250);
 pub(super) struct Column {
     pub(super) name: String,
     pub(super) base_type: Type,
+    /// Whether it is in the primary key.
+    pub(super) is_key: bool,
     /// Whether the database computes it, so that it cannot be written.
     pub(super) is_generated: bool,
     /// Whether the database takes a fraction for this integer without an error.

@@ -184,7 +184,10 @@ impl Connection for DuckDb {
     }
 
     fn columns(&mut self, schema: Option<&str>, table: &str) -> Result<Vec<Column>> {
-        let query = "SELECT column_name, data_type FROM duckdb_columns()
+        let query = "SELECT column_name, data_type, EXISTS (SELECT 1 FROM duckdb_constraints() AS k
+                WHERE k.database_oid = c.database_oid AND k.table_oid = c.table_oid AND k.constraint_type = 'PRIMARY KEY'
+                    AND list_contains(k.constraint_column_names, c.column_name))
+            FROM duckdb_columns() AS c
             WHERE database_name = current_database() AND lower(table_name) = lower(?)
                 AND lower(schema_name) = lower(coalesce(nullif(?, current_database()), current_schema()))";
         let parameters = [table.into(), schema.map_or(Parameter::Null, Into::into)];
@@ -202,6 +205,7 @@ impl Connection for DuckDb {
             let column = |row| Column {
                 name: text(0, row),
                 base_type: Type::parse(&text(1, row)),
+                is_key: text(2, row) == "true",
                 // Its catalog does not tell them apart. Writing to one is an error.
                 is_generated: false,
                 rounds_to_integer: text(1, row).ends_with("INT")

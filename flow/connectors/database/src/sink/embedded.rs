@@ -7,7 +7,7 @@ use flow_cdc::Type;
 use flow_connector_api::{Error, Result};
 
 use super::destination::{Column, Destination, find};
-use super::{CREATE_OFFSETS, Database, MOVE_OFFSET, READ_OFFSET, check_moved};
+use super::{CREATE_OFFSETS, Database, MOVE_OFFSET, READ_OFFSET, any_row, check_moved};
 use crate::change::{Action, Change, MISSING_ROW, Shape, join, quote, statements};
 
 /// The values of one INSERT.
@@ -81,6 +81,15 @@ impl<C: Connection> Database for Embedded<C> {
         self.with(|connection| connection.integer(READ_OFFSET, &parameters.map(Into::into)))
     }
 
+    async fn integer(&mut self, query: &str) -> Result<i64> {
+        self.with(|connection| connection.integer(query, &[]))
+    }
+
+    async fn has_rows(&mut self, table: &str) -> Result<bool> {
+        self.columns(table).await?;
+        Ok(self.integer(&any_row(&sql_name(table))).await? > 0)
+    }
+
     async fn columns(&mut self, table: &str) -> Result<Vec<Column>> {
         let mut parts = name_parts(table);
         let (name, schema) = (parts.pop().unwrap_or_default(), parts.pop());
@@ -149,7 +158,10 @@ impl<'a> Binder<'a> {
     fn matches<C: Connection>(&mut self, row: &'a Change<'_>) -> String {
         let (shape, names) = (self.shape, self.names);
         // Without its table, SQLite takes the name of a missing column for a string.
-        let equals = |at: &usize| format!("t.{} = {}", names[*at], self.value::<C>(row, *at));
+        let equals = |at: &usize| match row.values[*at] {
+            None if shape.action == Action::DeleteWithNulls => format!("t.{} IS NULL", names[*at]),
+            _ => format!("t.{} = {}", names[*at], self.value::<C>(row, *at)),
+        };
         let conditions: Vec<_> = shape.key.iter().map(equals).collect();
         conditions.join(" AND ")
     }
@@ -161,8 +173,7 @@ fn apply<C: Connection>(
     rows: &[&Change<'_>],
     columns: &[Column],
 ) -> Result<()> {
-    let parts = name_parts(&shape.table);
-    let table = join(0..parts.len(), ".", |at| quote(&parts[at]));
+    let table = sql_name(&shape.table);
     let names: Vec<_> = shape.columns.iter().map(|name| quote(name)).collect();
     if names.iter().chain([&table]).any(|name| name.contains('\0')) {
         return Err(Error::Rejected(
@@ -176,7 +187,11 @@ fn apply<C: Connection>(
 
     let step = match shape.action {
         Action::Insert | Action::Upsert => PARAMETERS_MAX.div_ceil(names.len()),
-        Action::Update | Action::UpdateIfPresent | Action::Move | Action::Delete => 1,
+        Action::Update
+        | Action::UpdateIfPresent
+        | Action::Move
+        | Action::Delete
+        | Action::DeleteWithNulls => 1,
     };
     for rows in rows.chunks(step) {
         let mut binder = Binder {
@@ -204,7 +219,7 @@ fn apply<C: Connection>(
                 format!("UPDATE {table} AS t SET {set} WHERE {matches}")
             }
             Action::Delete if shape.key.is_empty() => format!("DELETE FROM {table}"),
-            Action::Delete => {
+            Action::Delete | Action::DeleteWithNulls => {
                 let matches = binder.matches::<C>(rows[0]);
                 format!("DELETE FROM {table} AS t WHERE {matches}")
             }
@@ -219,6 +234,11 @@ fn apply<C: Connection>(
         }
     }
     Ok(())
+}
+
+fn sql_name(table: &str) -> String {
+    let parts = name_parts(table);
+    join(0..parts.len(), ".", |at| quote(&parts[at]))
 }
 
 /// The parts of `table` or `schema."table"`, without quotes. Both databases ignore the case of

@@ -16,7 +16,7 @@ use serde_json::value::RawValue;
 use super::Dialect;
 use super::destination::{Column, find};
 use super::draft::{Draft, boolean, utf8};
-use crate::change::{Action, Cell, quote};
+use crate::change::{Action, Cell};
 
 /// The schemas of the latest records are not parsed again.
 const SCHEMAS_MAX: usize = 8;
@@ -43,12 +43,7 @@ pub(super) struct Envelope<'a> {
 impl Envelope<'_> {
     /// The name in SQL of the table that it is from.
     pub(super) fn table(&self, dialect: Dialect) -> String {
-        let (schema, table) = (&self.origin.schema, &self.source_table);
-        match schema.as_ref().filter(|_| dialect == Dialect::Postgres) {
-            Some(schema) => format!("{}.{}", quote(schema), quote(table)),
-            None if dialect == Dialect::MySql => crate::mysql::quote(table),
-            None => quote(table),
-        }
+        dialect.table_name(self.origin.schema.as_deref(), &self.source_table)
     }
 
     pub(super) fn column_names(&self) -> impl Iterator<Item = &str> {

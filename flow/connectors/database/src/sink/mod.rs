@@ -7,7 +7,9 @@ mod draft;
 mod duckdb;
 mod embedded;
 mod envelope;
+mod holding;
 mod mysql;
+mod plain;
 mod postgres;
 mod sqlite;
 mod tombstone;
@@ -17,17 +19,20 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use flow_cdc::debezium::{BinaryMode, DecimalMode, Modes};
-use flow_connector_api::sink::{Batch, Batching, Deletions, Sink, TableRows, Writer};
+use flow_connector_api::sink::{
+    Batch, Batching, ByKey, Deletions, HeldTable, Holding, Note, Sink, TableRows, Writer,
+};
 use flow_connector_api::values::{Span, Text};
-use flow_connector_api::{Backoff, Context, Endpoint, Error, Result};
+use flow_connector_api::{Backoff, Context, Endpoint, Error, Record, Result};
 use serde::Deserialize;
 
-use crate::change::Change;
+use crate::change::{Change, quote};
 use crate::postgres::Server;
 use decode::Decoder;
-use destination::{Column, Destination};
+use destination::{Column, Destination, find};
 use embedded::Embedded;
 use envelope::Hints;
+use holding::Held;
 use tombstone::Tombstones;
 
 const GUARANTEE: &str = "exactly once";
@@ -84,11 +89,33 @@ enum Dialect {
     DuckDb,
 }
 
+impl Dialect {
+    /// Returns the name in SQL of a table. Only PostgreSQL has the schemas of its source.
+    fn table_name(self, schema: Option<&str>, table: &str) -> String {
+        match schema.filter(|_| self == Self::Postgres) {
+            Some(schema) => format!("{}.{}", quote(schema), quote(table)),
+            None if self == Self::MySql => crate::mysql::quote(table),
+            None => quote(table),
+        }
+    }
+}
+
+/// Returns the query that counts 1 if a table has rows.
+fn any_row(sql_name: &str) -> String {
+    format!("SELECT count(*) FROM (SELECT 1 FROM {sql_name} LIMIT 1) AS t")
+}
+
 /// A destination that stores changes and their offset in one transaction.
 #[async_trait(?Send)]
 trait Database {
     /// Runs [`READ_OFFSET`].
     async fn offset(&mut self, parameters: [&str; 2]) -> Result<i64>;
+
+    /// Runs a query that returns one integer of 64 bits.
+    async fn integer(&mut self, query: &str) -> Result<i64>;
+
+    /// Whether a table, which must exist, has rows.
+    async fn has_rows(&mut self, table: &str) -> Result<bool>;
 
     /// The columns of a table, which must exist.
     async fn columns(&mut self, table: &str) -> Result<Vec<Column>>;
@@ -120,6 +147,10 @@ struct Rows<'a, D> {
     decoder: Decoder<'a>,
     destination: Destination,
     database: D,
+    /// Identifies the offsets in the database.
+    state: String,
+    held: Option<Held>,
+    has_plain_rows: bool,
 }
 
 fn writer<'a>(
@@ -132,12 +163,42 @@ fn writer<'a>(
         decoder,
         destination: Destination::default(),
         database,
+        state: context.state.clone(),
+        held: None,
+        has_plain_rows: false,
     })
 }
 
 #[async_trait(?Send)]
 impl<D: Database> Writer for Rows<'_, D> {
+    fn take_plain_rows(&mut self) {
+        self.has_plain_rows = true;
+    }
+
+    async fn hold(&mut self, table: &HeldTable) -> Result<Holding> {
+        let holding = self.inspect(table).await;
+        self.database.release();
+        self.decoder.hidden_key.clone_from(&table.hidden_key);
+        holding
+    }
+
+    async fn note(&mut self, note: Note) -> Result<()> {
+        self.store_note(note).await
+    }
+
+    async fn clear(&mut self) -> Result<bool> {
+        self.delete_all().await
+    }
+
+    async fn rewind(&mut self, partition: i32) -> Result<()> {
+        self.set_offset(&[self.state.clone(), partition.to_string()], 0, &[])
+            .await
+    }
+
     fn deletions(&self) -> Option<Box<dyn Deletions>> {
+        if self.has_plain_rows {
+            return Some(Box::new(ByKey));
+        }
         Some(Box::new(Tombstones {
             topic: self.context.topic.clone(),
             sources: BTreeMap::new(),
@@ -146,7 +207,7 @@ impl<D: Database> Writer for Rows<'_, D> {
 
     async fn resume(&mut self, partition: i32, committed: i64) -> Result<i64> {
         self.decoder.partitions += 1;
-        let parameters = [&self.context.state, &partition.to_string()];
+        let parameters = [&self.state, &partition.to_string()];
         let stored = self.database.offset(parameters.map(String::as_str)).await;
         self.database.release();
         Ok(committed.max(stored?))
@@ -168,25 +229,54 @@ impl<D: Database> Writer for Rows<'_, D> {
 }
 
 impl<D: Database> Rows<'_, D> {
+    /// Returns the envelopes for the records, unless they can be applied as they are.
+    async fn envelopes(&mut self, records: &[Record]) -> Result<Option<Vec<Record>>> {
+        let only_row = self
+            .held
+            .as_ref()
+            .filter(|it| it.table.has_one_row && it.is_own());
+        let (table, hidden_key) = match only_row {
+            Some(held) => (&held.table.name, held.table.hidden_key.as_deref()),
+            None if self.has_plain_rows => (&self.context.topic, None),
+            None => return Ok(None),
+        };
+        let name = self.decoder.table.map_or_else(
+            || self.decoder.dialect.table_name(None, table),
+            str::to_owned,
+        );
+        let columns = self
+            .destination
+            .load(&mut self.database, &name, std::iter::empty())
+            .await?;
+        let mut envelopes = Vec::new();
+        for record in records {
+            let changes = match hidden_key {
+                Some(key) if find(columns, key, 0).is_some() => return Ok(None),
+                Some(key) => plain::of_only_row(record, table, key),
+                None => plain::of_row(record, table, columns),
+            };
+            envelopes.extend(changes.map_err(Error::Rejected)?);
+        }
+        Ok(Some(envelopes))
+    }
+
     async fn apply(&mut self, batch: Batch<'_>) -> Result<()> {
         self.destination.start_batch();
+        let envelopes = self.envelopes(batch.records).await?;
         let mut changes = Vec::with_capacity(batch.records.len());
-        for record in batch.records {
+        for record in envelopes.as_deref().unwrap_or(batch.records) {
             let decoded = self
                 .decoder
                 .decode(record, &mut self.destination, &mut self.database);
-            changes.extend(decoded.await?);
+            match decoded.await? {
+                Some(change) if self.held.is_some() => changes.extend(change.with_null_as_key()),
+                change => changes.extend(change),
+            }
         }
 
         let [partition, to, from] =
             [batch.partition.into(), batch.to, batch.from].map(|n| n.to_string());
-        let parameters = [
-            &self.context.state,
-            &partition,
-            &self.context.name,
-            &to,
-            &from,
-        ];
+        let parameters = [&self.state, &partition, &self.context.name, &to, &from];
         self.database
             .commit(parameters.map(String::as_str), &changes, &self.destination)
             .await

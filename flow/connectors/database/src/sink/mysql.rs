@@ -6,7 +6,7 @@ use flow_connector_api::Result;
 use mysql_async::prelude::Queryable;
 
 use super::destination::{Column, Destination};
-use super::{Database, OFFSETS_TABLE, check_moved};
+use super::{Database, OFFSETS_TABLE, any_row, check_moved};
 use crate::change::{Change, ChangeWriter};
 use crate::mysql::columns::Kind;
 use crate::mysql::{Server, TableWriter};
@@ -46,6 +46,15 @@ impl Database for TableWriter {
         Ok(stored.await?.unwrap_or(0))
     }
 
+    async fn integer(&mut self, query: &str) -> Result<i64> {
+        Ok(self.connection.query_first(query).await?.unwrap_or(0))
+    }
+
+    async fn has_rows(&mut self, table: &str) -> Result<bool> {
+        let query = any_row(&self.load(table).await?.sql_name);
+        Ok(self.integer(&query).await? > 0)
+    }
+
     async fn columns(&mut self, table: &str) -> Result<Vec<Column>> {
         let table = self.load(table).await?;
         let columns = table.columns.iter().map(|column| Column {
@@ -62,6 +71,7 @@ impl Database for TableWriter {
                     Type::parse(&column.sql_type)
                 }
             },
+            is_key: table.primary_key.contains(&column.name),
             is_generated: column.is_generated,
             rounds_to_integer: column.kind == Kind::Integer,
         });

@@ -5,7 +5,9 @@ use flow_connector_api::{Error, Result};
 use tokio_postgres::types::{ToSql, Type};
 
 use super::destination::{Column, Destination};
-use super::{CREATE_OFFSETS, Database, MOVE_OFFSET, OFFSETS_TABLE, READ_OFFSET, check_moved};
+use super::{
+    CREATE_OFFSETS, Database, MOVE_OFFSET, OFFSETS_TABLE, READ_OFFSET, any_row, check_moved,
+};
 use crate::change::Change;
 use crate::postgres::{Server, TableWriter};
 
@@ -72,11 +74,26 @@ impl Database for TableWriter {
         Ok(row.try_get(0)?)
     }
 
+    async fn integer(&mut self, query: &str) -> Result<i64> {
+        let row = self.client.query_typed_one(query, &[]);
+        Ok(self
+            .transactions
+            .run_one(&self.client, row)
+            .await?
+            .try_get(0)?)
+    }
+
+    async fn has_rows(&mut self, table: &str) -> Result<bool> {
+        let query = any_row(&self.find(table).await?.sql_name);
+        Ok(self.integer(&query).await? > 0)
+    }
+
     async fn columns(&mut self, table: &str) -> Result<Vec<Column>> {
         let columns = self.find(table).await?.columns.into_iter();
         let columns = columns.map(|column| Column {
             name: column.name,
             base_type: column.base_type,
+            is_key: column.is_key,
             is_generated: column.is_generated,
             rounds_to_integer: false,
         });

@@ -37,12 +37,13 @@ impl Connection for Sqlite {
     }
 
     fn columns(&mut self, _schema: Option<&str>, table: &str) -> Result<Vec<Column>> {
-        let query = "SELECT name, type, hidden > 1 FROM pragma_table_xinfo(?)";
+        let query = "SELECT name, type, hidden > 1, pk > 0 FROM pragma_table_xinfo(?)";
         let mut statement = self.0.prepare_cached(query)?;
         let columns = statement.query_map([table], |row| {
             Ok(Column {
                 name: row.get(0)?,
                 base_type: Type::parse(&row.get::<_, String>(1)?),
+                is_key: row.get(3)?,
                 is_generated: row.get(2)?,
                 rounds_to_integer: false,
             })

@@ -19,7 +19,7 @@ pub(crate) use inventory::LiveFile;
 pub(crate) use manifests::{check_spec, read_entries, read_list};
 pub use progress::Offsets;
 pub(crate) use progress::{
-    EarlierTopics, ancestors, earlier_topics, has_other_writers, progress_corrections,
+    EarlierTopics, REPLACED_BY, ancestors, earlier_topics, has_other_writers, progress_corrections,
     writers_ending_in,
 };
 pub(crate) use properties::Properties;

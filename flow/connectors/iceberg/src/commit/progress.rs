@@ -70,18 +70,31 @@ pub(crate) fn writers_ending_in(
 /// only a complete history rules that out.
 pub(crate) fn has_other_writers(metadata: &TableMetadata, writer_id: &str) -> bool {
     let (own, properties) = (Progress::key(writer_id), metadata.properties());
+    let is_own = |key: &String| {
+        *key == own || (key.starts_with(KEY_PREFIX) && is_replaced(metadata, key, &own))
+    };
     let history = || ancestors(metadata, metadata.current_snapshot_id());
     let is_complete = history().last().is_none_or(|it| it.sequence_number() == 1);
     let adds_rows = |snapshot: &SnapshotRef| {
         let summary = snapshot.summary();
         matches!(summary.operation, Operation::Append | Operation::Overwrite)
-            && !summary.additional_properties.contains_key(&own)
+            && !summary.additional_properties.keys().any(is_own)
     };
     properties
         .keys()
-        .any(|key| key.starts_with(KEY_PREFIX) && *key != own)
+        .any(|key| key.starts_with(KEY_PREFIX) && !is_own(key))
         || history().any(adds_rows)
         || !(is_complete || properties.contains_key(MAINTENANCE))
+}
+
+/// The table property with the id of the last topic whose rows have replaced those of earlier ones.
+pub(crate) const REPLACED_BY: &str = "thalweg.replaced-by";
+
+/// Whether the rows of the writer with the property `key` were replaced by those of the topic of `own`.
+fn is_replaced(metadata: &TableMetadata, key: &str, own: &str) -> bool {
+    let id = |key: &'_ str| key.rsplit('.').next().map(str::to_owned);
+    let without_id = |key: &'_ str| key.rsplit_once('.').map(|it| it.0.to_owned());
+    metadata.properties().get(REPLACED_BY) == id(own).as_ref() && without_id(key) == without_id(own)
 }
 
 /// Which rows of a table are from deleted topics that had the name of a writer's topic.

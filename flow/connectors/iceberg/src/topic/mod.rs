@@ -14,6 +14,7 @@ mod replacement;
 mod scalar;
 mod shortcut;
 mod sink;
+mod stored;
 mod target;
 
 pub use arrival::Origin;

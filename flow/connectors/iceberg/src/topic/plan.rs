@@ -23,6 +23,8 @@ pub(super) struct Plan {
     pub(super) has_envelopes: bool,
     /// The columns of the table that the topic holds, if the brokers have its definition.
     pub(super) stored: Option<Vec<Field>>,
+    /// Whether the topic holds a table that one of our sources captures.
+    pub(super) is_captured: bool,
 }
 
 /// Finds the mistakes that take no secret and no connection to find.
@@ -71,6 +73,7 @@ impl Plan {
             partitioning: Option::<Result<_, _>>::transpose(partitioning)?,
             properties,
             has_envelopes: section.format.is_debezium(),
+            is_captured: section.is_captured,
             stored: section.stored.as_ref().map(|it| it.columns.clone()),
         })
     }

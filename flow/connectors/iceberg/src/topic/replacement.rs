@@ -6,16 +6,15 @@ use flow_connector_api::Result;
 use flow_model::Field;
 use iceberg::spec::{NestedField, NestedFieldRef, Schema};
 
-use crate::commit::{EarlierTopics, earlier_topics};
+use crate::commit::{EarlierTopics, REPLACED_BY, earlier_topics};
 use crate::schema::{columns_of, evolve};
 use crate::write::{Settings, TableWriter};
 
-/// Makes the first commit of a writer replace the rows from earlier topics of this name. The table loses the
-/// columns that the new `fields` lack or that cannot hold them, and gets the latter anew. The connector's
-/// `own_column` stays.
+/// Makes the first commit of a writer replace the rows from earlier topics of this name, and the columns too
+/// if the new `fields` are known.
 pub(super) fn replace_earlier_rows(
     writer: &mut TableWriter,
-    fields: &[Field],
+    fields: Option<&[Field]>,
     settings: &Settings,
     topic: &str,
     own_column: &str,
@@ -32,7 +31,23 @@ pub(super) fn replace_earlier_rows(
             .into());
         }
     }
+    if let Some(fields) = fields {
+        replace_columns(writer, fields, own_column)?;
+    }
+    let topic_id = settings.writer_id.rsplit('.').next().unwrap_or_default();
+    writer.set_property(REPLACED_BY.to_owned(), topic_id.to_owned());
+    writer.truncate();
+    Ok(())
+}
 
+/// The table loses the columns that `fields` lack or that cannot hold them, and gets the latter anew. The
+/// connector's `own_column` stays.
+pub(super) fn replace_columns(
+    writer: &mut TableWriter,
+    fields: &[Field],
+    own_column: &str,
+) -> Result<()> {
+    let (metadata, ident) = (&writer.table().metadata, &writer.table().ident);
     let (old, wanted) = (writer.schema(), columns_of(fields)?);
     let holds = |column: &NestedFieldRef| {
         let new = wanted.iter().find(|it| it.name == column.name);
@@ -48,8 +63,8 @@ pub(super) fn replace_earlier_rows(
     );
     if let Some(column) = lost.iter().find(|it| partitioned.contains(&it.id)) {
         return Err(format!(
-            "table {ident} is partitioned by column `{}`, which the new topic '{topic}' lacks or has with another type; \
-             drop the table, and the connector writes it again",
+            "table {ident} is partitioned by column `{}`, which the new table in its topic lacks or has with another type; \
+             drop the table, and start the connector with --reset",
             column.name
         )
         .into());
@@ -65,7 +80,5 @@ pub(super) fn replace_earlier_rows(
         .with_fields(optional);
     let kept = kept.build().map_err(|error| error.message().to_owned())?;
     let schema = evolve(&kept, metadata.last_column_id(), &wanted)?;
-    writer.adopt(schema)?;
-    writer.truncate();
-    Ok(())
+    writer.adopt(schema)
 }

@@ -22,6 +22,7 @@ use super::origin::{bytes, describe};
 use super::plan::Plan;
 use super::registered::Schemas;
 use super::shortcut::Shortcut;
+use super::stored::StoredRows;
 use super::target::{ORIGIN, Target, key_row};
 use crate::catalog::{Catalog, Config};
 use crate::commit::{Offsets, has_other_writers, writers_ending_in};
@@ -33,6 +34,7 @@ pub struct TopicSink<'a> {
     format: RecordFormat,
     awaits_key: bool,
     target: Target,
+    stored: Option<StoredRows>,
     schemas: Schemas,
     envelopes: EnvelopeReader<'a>,
     shortcut: Shortcut,
@@ -86,6 +88,12 @@ impl<'a> TopicSink<'a> {
                 &context.topic,
             )
             .await?,
+            stored: section
+                .stored
+                .as_ref()
+                .and_then(|it| it.definition.as_ref())
+                .map(StoredRows::new)
+                .transpose()?,
             schemas: Schemas::new(registry),
             envelopes: EnvelopeReader::new(section, context),
             shortcut: Shortcut::default(),
@@ -106,6 +114,15 @@ impl<'a> TopicSink<'a> {
             .writer
             .as_ref()
             .is_some_and(TableWriter::is_truncated)
+    }
+
+    /// Gives the table the types that its view has now, unless Iceberg can widen it to those. `is_whole`
+    /// says whether the topic still has all rows.
+    pub(crate) async fn follow_types(&mut self, is_whole: bool) -> Result<()> {
+        match self.stored {
+            Some(_) => self.target.follow_types(is_whole).await,
+            None => Ok(()),
+        }
     }
 
     /// The jobs that have written the connector's topic to the table, each with its offsets.
@@ -180,6 +197,13 @@ impl<'a> TopicSink<'a> {
     }
 
     async fn stage_change(&mut self, record: &Record, origin: Origin<'_>) -> Result<bool> {
+        if let Some(stored) = &mut self.stored {
+            return match stored.read(record, &mut self.target).await? {
+                None => Ok(false),
+                Some((true, row)) => self.put(row, record, origin),
+                Some((false, row)) => self.target.created().delete(&row).map(|()| true),
+            };
+        }
         let record = &*match self.format {
             RecordFormat::Avro | RecordFormat::Protobuf | RecordFormat::DebeziumAvro => {
                 self.schemas.prefixed(record)?
@@ -189,7 +213,7 @@ impl<'a> TopicSink<'a> {
             }
         };
         let target = &mut self.target;
-        let mut row = match (self.format, record.value.as_deref()) {
+        let row = match (self.format, record.value.as_deref()) {
             (RecordFormat::DebeziumJson, _) => {
                 return Box::pin(self.envelopes.stage_json(target, record, origin)).await;
             }
@@ -234,7 +258,10 @@ impl<'a> TopicSink<'a> {
         if origin.may_replace_unread {
             self.check_record_key(record, &row, origin)?;
         }
+        self.put(row, record, origin)
+    }
 
+    fn put(&mut self, mut row: Vec<Value>, record: &Record, origin: Origin<'_>) -> Result<bool> {
         let writer = self.target.created();
         let columns = writer.schema().as_struct().fields();
         if let Some((column, value)) = columns

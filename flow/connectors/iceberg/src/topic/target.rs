@@ -12,9 +12,9 @@ use super::inference::{allow_fractions, new_columns};
 use super::input::{Input, JsonRow, TypedRow, parse_json};
 use super::json::{read_column, read_row};
 use super::plan::Plan;
-use super::replacement::replace_earlier_rows;
+use super::replacement::{replace_columns, replace_earlier_rows};
 use crate::catalog::Catalog;
-use crate::commit::has_other_writers;
+use crate::commit::{Offsets, has_other_writers};
 use crate::schema::{columns_of, evolve, list_of, new_schema, optional, struct_of};
 use crate::write::{Arrival, Settings, TableWriter, common_decimal, creation, rescale};
 
@@ -78,10 +78,8 @@ impl Target {
         };
         let mut writer = TableWriter::open(catalog.clone(), plan.ident.clone(), unkeyed).await?;
         if let Some(writer) = &mut writer {
-            if let Some(fields) = &plan.stored
-                && writer.offsets().is_empty()
-            {
-                replace_earlier_rows(writer, fields, &settings, topic, ORIGIN)?;
+            if (plan.stored.is_some() || plan.is_captured) && writer.last_commit().is_none() {
+                replace_earlier_rows(writer, plan.stored.as_deref(), &settings, topic, ORIGIN)?;
             }
             writer.set_key(&settings.key)?;
         }
@@ -98,6 +96,56 @@ impl Target {
             order: TruncationOrder::default(),
             described: None,
         })
+    }
+
+    /// Rewrites the table if a column cannot be widened to its stored type: from its own rows for a decimal
+    /// with more places, and otherwise from the topic, which must be whole. The connector then starts again.
+    pub(super) async fn follow_types(&mut self, is_whole: bool) -> Result<()> {
+        let Some((writer, fields)) = self
+            .writer
+            .as_ref()
+            .filter(|it| it.last_commit().is_some())
+            .zip(self.plan.stored.as_ref())
+        else {
+            return Ok(());
+        };
+        let wanted = columns_of(fields)?;
+        let misfit = wanted.iter().find_map(|new| {
+            let old = self.columns().iter().find(|it| it.name == new.name)?;
+            writer
+                .evolved(std::slice::from_ref(new))
+                .is_err()
+                .then_some((old, new))
+        });
+        let Some((old, new)) = misfit else {
+            return Ok(());
+        };
+        Box::pin(self.rescale(old, &new.field_type)).await?;
+
+        let (ident, name) = (&self.plan.ident, &new.name);
+        if !is_whole
+            || has_other_writers(&writer.table().metadata, &self.settings.writer_id)
+            || self.plan.declared.iter().any(|it| it.name == *name)
+        {
+            return Err(format!(
+                "column `{name}` is {} now, which Iceberg cannot make of {}, and the connector cannot write table {ident} again; \
+                 choose another `table`, without that column in `columns`, and use --reset",
+                new.field_type, old.field_type
+            )
+            .into());
+        }
+        let cause = format!(
+            "table {ident} is written again to make column `{name}` a {}",
+            new.field_type
+        );
+        let writer = self.writer.as_mut().expect("it has a commit");
+        // The rows go first, so that a crash leaves none without its value.
+        writer.set_key(&[])?;
+        writer.truncate();
+        writer.commit(Offsets::new()).await?;
+        replace_columns(writer, fields, ORIGIN)?;
+        writer.commit(Offsets::new()).await?;
+        Err(Error::Unavailable(cause))
     }
 
     /// Whether the key is that of a table with a stored definition.

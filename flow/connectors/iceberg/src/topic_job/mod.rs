@@ -127,6 +127,13 @@ pub async fn write_topic(
     if let Some(writer) = sink.writer() {
         Box::pin(writer.confirm_offsets(|doubt| context.gap(doubt))).await?;
     }
+    let log_starts =
+        list_offsets(&client, &context.topic, &reader.starts, OffsetAt::Earliest).await?;
+    let is_whole = log_starts
+        .values()
+        .chain(reader.starts.values())
+        .all(|it| *it == 0);
+    Box::pin(sink.follow_types(is_whole)).await?;
     // Without a record, no commit would ever remove the rows of an earlier topic.
     if sink.replaces_rows()
         && list_offsets(&client, &context.topic, &reader.starts, OffsetAt::Latest).await?
@@ -139,10 +146,8 @@ pub async fn write_topic(
         .writer()
         .map(|writer| writer.offsets().clone())
         .unwrap_or_default();
-    let log_starts =
-        list_offsets(&client, &context.topic, &reader.starts, OffsetAt::Earliest).await?;
     let of_others = match stored.is_empty() {
-        true => offsets_of_other_jobs(runtime, &sink, &reader.starts)?,
+        true => offsets_of_other_jobs(runtime, section, &mut sink, &reader.starts)?,
         false => Offsets::new(),
     };
     let mut offsets = first_offsets(runtime, &reader.starts, &log_starts, &stored, &of_others)?;
@@ -231,10 +236,13 @@ impl Drain<'_, '_> {
         loop {
             let is_last = self.runtime.job.should_stop();
             let wait = due.map_or(TICK, |due: Instant| TICK.min(due - Instant::now()));
-            for polled in timeout(wait, reader.poll())
+            let responses = timeout(wait, reader.poll())
                 .await
-                .unwrap_or(Ok(Vec::new()))?
-            {
+                .unwrap_or(Ok(Vec::new()))?;
+            if self.section.stored.is_some() && responses.iter().any(|it| !it.records.is_empty()) {
+                self.runtime.job.check_definition().await?;
+            }
+            for polled in responses {
                 self.receive(polled, &mut reader).await?;
             }
             self.stage_merged(&mut reader).await?;
@@ -379,7 +387,11 @@ impl Drain<'_, '_> {
                     }
                 }
                 Err(_) if self.set_aside.contains(&place) => {}
-                Err(cause) => Box::pin(self.refuse(place, input, &cause)).await?,
+                Err(cause) => {
+                    let mut letter = input.clone();
+                    self.chain.conceal(&mut letter)?;
+                    Box::pin(self.refuse(place, &letter, &cause)).await?;
+                }
             }
         }
         self.staged.insert(partition, run.next_offset());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use flow_connector_api::table_sink::TableSink;
 use flow_connector_api::{Context, Result};
-use flow_kafka::client::TOPIC_ID;
+use flow_kafka::client::{Start, TOPIC_ID};
 use flow_kafka::table::registry;
 
 use super::Runtime;
@@ -25,13 +25,35 @@ pub(super) async fn open_sink<'a, 'b: 'a>(
 /// of them may be this connector under an earlier name.
 pub(super) fn offsets_of_other_jobs(
     runtime: &Runtime<'_>,
-    sink: &TopicSink<'_>,
+    section: &TableSink,
+    sink: &mut TopicSink<'_>,
     starts: &Offsets,
 ) -> Result<Offsets> {
+    let has_key = !section.key().is_empty()
+        || sink
+            .writer()
+            .is_some_and(|it| it.schema().identifier_field_ids().len() > 0);
+    // Two jobs can take different rows from one topic, or the user may know where the other has ended.
+    let is_chosen = section.names_start
+        && (runtime.job.has_transforms()
+            || section.source_table.is_some()
+            || runtime.reader_options.start != Start::FromBeginning(0));
+    let may_repeat = has_key
+        || is_chosen
+        || sink.replaces_rows()
+        || runtime.job.positions().contains_key(TOPIC_ID);
+
     let mut furthest = Offsets::new();
     for (job, mut offsets) in sink.jobs(runtime.context)? {
         offsets.retain(|partition, _| starts.contains_key(partition));
-        if !offsets.is_empty() {
+        if !offsets.is_empty() && !may_repeat {
+            return Err(format!(
+                "job '{job}' has written topic '{}' to table {}, so this job would repeat its rows; give it that name to continue, \
+                 or choose another `table`. A job whose transforms take other rows needs `meta.consumer.offset.start`",
+                runtime.context.topic, section.table
+            )
+            .into());
+        } else if !offsets.is_empty() {
             runtime.context.log(format_args!(
                 "warning: job '{job}' has written the same topic to the table; this job has its own \
                  offsets, and writes those records again"

@@ -62,7 +62,7 @@ fn a_job_goes_back_to_a_savepoint_without_the_input_before_it() {
 
     stage.flow("delete job --yes").succeeds();
     assert!(stage.flow("savepoint list job").succeeds().contains("good"));
-    stage.flow("savepoint delete job good").succeeds();
+    stage.flow("savepoint delete job good --yes").succeeds();
     assert!(!stage.flow("savepoint list job").succeeds().contains("good"));
 }
 
@@ -109,7 +109,7 @@ fn two_sinks_of_one_query_get_their_own_rows_back() {
     stage
         .flow("savepoint create job s")
         .fails_with("savepoint delete job s");
-    stage.flow("savepoint delete job s").succeeds();
+    stage.flow("savepoint delete job s --yes").succeeds();
     stage.flow("savepoint create job s").succeeds();
     stage.run("--from-savepoint s", &script);
     assert_eq!(stage.rows("archive"), "a:30 b:5");

@@ -19,7 +19,7 @@ impl Shop {
             INSERT INTO sales VALUES (1, 'north', 1.5), (2, 'north', 2), (3, 'south', 4)",
         );
         let rig = Rig {
-            broker: crate::registry::start("").0,
+            broker: crate::registry::start("log.cleaner.backoff.ms=100").0,
             workspace: Workspace::new(""),
         };
         let shop = Self {
@@ -27,11 +27,7 @@ impl Shop {
             rig,
             server,
         };
-        let section = format!(
-            "postgres: {{url: '{}', tables: [sales]}}",
-            shop.server.url("postgres")
-        );
-        shop.deploy("shop", "postgres-source", "sales", &section);
+        shop.capture();
         shop.rig.values("sales", 3);
         shop.sql(
             "CREATE MATERIALIZED VIEW revenue AS SELECT shop, sum(cents) AS cents FROM sales GROUP BY shop;
@@ -45,6 +41,15 @@ impl Shop {
             shop.sql("SELECT max(cents) FROM revenue").contains("4.5")
         });
         shop
+    }
+
+    /// Deploys the source.
+    pub(crate) fn capture(&self) {
+        let section = format!(
+            "postgres: {{url: '{}', tables: [sales]}}",
+            self.server.url("postgres")
+        );
+        self.deploy("shop", "postgres-source", "sales", &section);
     }
 
     #[track_caller]

@@ -269,3 +269,33 @@ fn a_program_and_its_children_end_when_the_worker_is_killed() {
     worker.signal("KILL");
     wait_until("the programs have ended", || !ids.iter().any(is_running));
 }
+
+#[test]
+fn a_sink_conceals_its_dead_letters_and_counts_them_across_restarts() {
+    let rig = Rig::new();
+    let bad = r#"{"n":"x","card":"secret"}"#;
+    let file = "sql: {url: 'sqlite://copy.db'}
+transforms: [{uses: jq, with: {filter: '.n += 1'}}, {uses: mask-json, with: {field: card}}]";
+    rig.file("masked", ["sql-sink", "cards"], DEAD_LETTERS, file);
+    rig.workspace.write("copy.db", "");
+    let _worker = rig.flow("worker");
+    rig.flow("deploy masked.yaml").succeeds();
+    for before in 0..2 {
+        rig.broker.produce("cards", &[bad]);
+        assert_eq!(
+            rig.values("dead", before + 1)[before],
+            r#"{"n":"x","card":"***"}"#
+        );
+        wait_until("the status has the count", || {
+            let status: serde_json::Value = rig
+                .flow("describe masked -o json")
+                .succeeds()
+                .parse()
+                .unwrap();
+            status["dropped_before"] == before && status["sources"][0]["dead_letters"] == 1
+        });
+        rig.flow("pause masked").succeeds();
+        rig.flow("resume masked").succeeds();
+    }
+    assert!(!rig.dead_letters().concat().contains("secret"));
+}

@@ -2,7 +2,7 @@
 
 use super::postgres::Postgres;
 use super::rig::Rig;
-use crate::harness::wait_until;
+use crate::harness::{Workspace, wait_until};
 
 const OWN: &str =
     "SELECT (SELECT count(*) FROM pg_replication_slots), (SELECT count(*) FROM pg_publication)";
@@ -150,4 +150,60 @@ fn an_excluded_column_never_reaches_the_topic() {
         !all.contains("hidden") && !all.contains("password"),
         "{all}"
     );
+}
+
+#[test]
+fn the_console_deletes_a_source_only_together_with_its_slot() {
+    let (broker, address) = crate::registry::start("");
+    let rig = Rig {
+        broker,
+        workspace: Workspace::new(""),
+    };
+    let mut server = Postgres::start_newest(
+        "",
+        "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)",
+    );
+    let _worker = rig.flow("worker");
+    source(&rig, &server, "tables: [t]");
+    rig.flow("deploy shop.yaml").succeeds();
+    rig.values("shop", 1);
+    rig.flow("pause shop").succeeds();
+    let url = format!("http://{address}/api/v1/jobs/shop");
+    let delete = || crate::http::request("DELETE", &url, &[crate::http::JSON], "").unwrap();
+
+    server.0.kill();
+    let (status, message) = delete();
+    assert!(
+        status == 503 && message.contains("was not deleted"),
+        "{status} {message}"
+    );
+    server.restart();
+    assert_eq!(server.sql(OWN), "1|1");
+    assert_eq!(delete(), (204, String::new()));
+    assert_eq!(server.sql(OWN), "0|0");
+}
+
+#[test]
+fn a_source_with_transforms_starts_over_only_in_a_new_topic() {
+    let rig = Rig::new();
+    let server = Postgres::start_newest(
+        "",
+        "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)",
+    );
+    let section = format!(
+        "postgres: {{url: '{}', tables: [t]}}\ntransforms: [{{uses: jq, with: {{filter: .after}}}}]",
+        server.url("postgres")
+    );
+    rig.file("shop", ["postgres-source", "shop"], "", &section);
+    let running = rig.run("shop");
+    rig.values("shop", 2);
+    running.stops();
+
+    server.sql("DELETE FROM t WHERE id = 1");
+    rig.flow("run shop.yaml --reset")
+        .fails_with("delete the topic");
+    assert_eq!(rig.broker.values("shop").len(), 2);
+    rig.broker.delete("shop");
+    let _source = rig.run("shop");
+    assert_eq!(rig.values("shop", 1), [r#"{"id":2}"#]);
 }

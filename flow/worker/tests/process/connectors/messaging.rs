@@ -245,7 +245,7 @@ fn mqtt_names_the_messages_that_overflow_the_queue_of_its_session() {
         rig.file("source", ["mqtt-source", "in"], "", &section);
     };
 
-    configure(", on_dropped: gap");
+    configure("");
     let mut source = rig.run("source");
     logs(&mut source, "drops others without telling its client");
     logs(&mut source, "watches the count of messages");
@@ -254,8 +254,8 @@ fn mqtt_names_the_messages_that_overflow_the_queue_of_its_session() {
     source.stops();
 
     publish(30);
-    rig.spawn("source").fails_with("has dropped");
-    configure("");
+    rig.spawn("source").fails_with("set `on_dropped: warn`");
+    configure(", on_dropped: warn");
     let mut source = rig.run("source");
     logs(&mut source, "`on_dropped: gap` would stop");
     let values = rig.values("in", 10);

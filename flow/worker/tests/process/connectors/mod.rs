@@ -15,6 +15,8 @@ mod copying;
 mod databases;
 pub(crate) mod gate;
 mod harmless;
+#[cfg(feature = "query")]
+pub(crate) mod held_tables;
 mod histories;
 mod hosted;
 mod http;

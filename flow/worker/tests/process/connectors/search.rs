@@ -121,6 +121,69 @@ impl Counterpart for OpenSearch {
     }
 }
 
+#[cfg(feature = "query")]
+impl super::held_tables::Target for OpenSearch {
+    fn deploy(&self, shop: &super::cdc_copies::Shop, table: &str) {
+        let section = format!(
+            "opensearch: {{hosts: ['http://127.0.0.1:{}'], index: {table}}}",
+            self.server.port
+        );
+        shop.deploy(&format!("copy-{table}"), "opensearch-sink", table, &section);
+    }
+
+    fn rows(&self, table: &str, columns: &[&str]) -> Option<Vec<String>> {
+        self.request("POST", &format!("{table}/_refresh"));
+        let found = self.request("GET", &format!("{table}/_search?size=100"));
+        let row = |hit: &Value| {
+            Vec::from_iter(
+                columns
+                    .iter()
+                    .map(|it| hit["_source"][it].to_string().replace('"', "")),
+            )
+            .join("|")
+        };
+        Some(found["hits"]["hits"].as_array()?.iter().map(row).collect())
+    }
+}
+
+#[cfg(feature = "query")]
+#[test]
+fn opensearch_equals_each_kind_of_table_through_all_changes() {
+    use super::held_tables::{Target, cross};
+
+    let (search, shop) = (OpenSearch::start(), super::cdc_copies::Shop::start());
+    cross(&shop, &search);
+
+    // A source without stored rows passes a TRUNCATE on.
+    shop.server
+        .sql("CREATE TABLE emptied (id int PRIMARY KEY); INSERT INTO emptied VALUES (1), (2)");
+    let section = format!(
+        "postgres: {{url: '{}', tables: [emptied], on-unsent-change: stop}}",
+        shop.server.url("postgres")
+    );
+    shop.deploy("emptied", "postgres-source", "emptied", &section);
+    shop.rig.values("emptied", 2);
+    search.deploy(&shop, "emptied");
+    let shows = |ids: &[&str]| {
+        wait_until("the index has the rows", || {
+            search.rows("emptied", &["id"]).is_some_and(|it| it == ids)
+        })
+    };
+    shows(&["1", "2"]);
+    shop.server
+        .sql("INSERT INTO emptied VALUES (3); TRUNCATE emptied; INSERT INTO emptied VALUES (2)");
+    shows(&["2"]);
+    assert!(
+        shop.rig
+            .broker
+            .values("emptied")
+            .concat()
+            .contains(r#""op":"t""#)
+    );
+    shop.server.sql("TRUNCATE emptied");
+    shows(&[]);
+}
+
 /// The parts share one server.
 #[test]
 fn opensearch_gets_the_right_documents() {

@@ -185,6 +185,10 @@ fn rows_in_the_outbox_survive_an_upgrade_and_a_table_is_dropped_once() {
     run(0, "n").stops();
     drop(run(1, "n"));
     assert_eq!(scripts.rows("SELECT * FROM t"), ["0"]);
+    let delete = format!("-b {} delete job --yes", broker.address);
+    crate::harness::Workspace::new("")
+        .flow(&delete)
+        .fails_with("wait for their Iceberg table; let it run");
     run(2, "'new' AS word, n").stops();
     assert_eq!(
         scripts.rows("SELECT * FROM t"),

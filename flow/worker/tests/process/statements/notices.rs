@@ -67,7 +67,7 @@ fn a_deployed_table_never_passes_for_empty() {
 
     // A reset of a paused job leaves its new topic without a worker.
     cluster.flow("pause job").succeeds();
-    cluster.flow("deploy job.sql --reset").succeeds();
+    cluster.flow("deploy job.sql --reset --yes").succeeds();
     assert!(cluster.entry("revenue", STATE)["caveats"]["incomplete"].is_string());
     cluster.becomes_with_notice(count, "0\n", notice);
     let arrow = url(&cluster.worker, "http");
@@ -215,7 +215,7 @@ fn a_scan_that_begins_after_the_notices_reads_no_incomplete_table() {
 
     let script = format!("CREATE TABLE {REVENUE}");
     cluster.workspace.write("revenue.sql", script);
-    cluster.flow("deploy revenue.sql --reset").succeeds();
+    cluster.flow("deploy revenue.sql --reset --yes").succeeds();
     let error = fetch("emptied").unwrap_err();
     let error = error.as_db_error().unwrap();
     assert_eq!(error.code().code(), "40001");

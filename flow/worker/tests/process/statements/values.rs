@@ -260,7 +260,7 @@ fn a_savepoint_passes_on_the_notice_of_lost_digits() {
     cluster.becomes_with_notice("SELECT c FROM sums", "1\n", notice);
     cluster.flow("savepoint create job s").succeeds();
 
-    deploy("n / 1", "--reset");
+    deploy("n / 1", "--reset --yes");
     cluster.becomes("SELECT c FROM sums", "1\n");
 
     // The only row that the job reads again loses no digits.

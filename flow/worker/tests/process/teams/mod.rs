@@ -215,7 +215,7 @@ fn commands_and_routes_refuse(cluster: &Cluster, failures: &mut Failures) {
         "run totals.sql",
         "run totals.sql --reset",
         "savepoint create totals copy",
-        "savepoint delete totals copy",
+        "savepoint delete totals copy --yes",
         &submit,
         "worker",
     ] {

@@ -11,6 +11,7 @@ mod database;
 mod decoder;
 mod envelope;
 mod event;
+mod exclusions;
 mod foreign_keys;
 mod geometry;
 mod gtid;
@@ -47,6 +48,7 @@ pub use position::MySqlStart;
 use super::topics::{Publisher, Settings, subject};
 use crate::capture::{
     Extent, Mirror, Names, Policy, Request, TableFilter, Truncation, tables_with_rows,
+    unknown_exclusion,
 };
 use crate::mysql::Server;
 use session::Session;
@@ -66,6 +68,8 @@ pub struct MySql {
     topic_per_table: bool,
     #[serde(default)]
     ignore_statements_on: Vec<String>,
+    #[serde(default)]
+    exclude_columns: Vec<String>,
 }
 
 impl MySql {
@@ -103,6 +107,7 @@ impl MySql {
             tells_apart: [true; 2],
             columns: None,
             numeric_columns: Vec::new(),
+            excluded: self.exclude_columns.clone(),
             extent,
             chunk_rows: self
                 .chunk_size
@@ -121,7 +126,7 @@ impl MySql {
             has_topic_per_table: self.topic_per_table,
         };
         let publisher = Publisher::open(host, context, output, settings, positions).await?;
-        let definitions = find_definitions(&capture.server, &tables).await?;
+        let definitions = find_definitions(&capture.server, &tables, &self.exclude_columns).await?;
         let keys = definitions.iter().map(|(names, it)| {
             (
                 names.clone(),
@@ -170,14 +175,27 @@ impl MySql {
 async fn find_definitions(
     server: &Server,
     tables: &[Names],
+    exclusions: &[String],
 ) -> Result<Vec<(Names, Option<CapturedTable>)>> {
+    let is_about_table = |entry: &String| {
+        tables
+            .iter()
+            .any(|it| exclusions::named_column(entry, it).is_some())
+    };
+    if let Some(entry) = exclusions.iter().find(|it| !is_about_table(it)) {
+        return Err(unknown_exclusion(entry).into());
+    }
     let (mut session, mut found) = (Session::open(server).await?, Vec::new());
     for table in tables {
         let names = session.normalize(table.clone());
         let definition = match session.describe(table).await {
             // The capture reports a table that is missing or unsupported.
             Err(Error::Failed(_) | Error::Rejected(_)) => None,
-            schema => Some(projection::definition(&names, &schema?)),
+            schema => {
+                let schema = schema?;
+                let excluded = exclusions::excluded_columns(exclusions, &names, &schema)?;
+                Some(projection::definition(&names, &schema, &excluded))
+            }
         };
         found.push((names, definition));
     }
@@ -191,7 +209,7 @@ impl Endpoint for MySql {
 
     fn subject(&self) -> Option<String> {
         let tables = format!("tables {}", self.tables.join(", "));
-        Some(subject(tables, self.topic_per_table))
+        Some(subject(tables, &self.exclude_columns, self.topic_per_table))
     }
 
     fn check(&self) -> Result<(), String> {

@@ -8,6 +8,7 @@ use flow_model::Value;
 
 use super::charset::Charset;
 use super::column::{Column, Type};
+use super::exclusions::excluded_columns;
 use super::schema::Schema;
 use super::session::Session;
 use super::value::{Raw, kind, parent, type_name};
@@ -15,8 +16,13 @@ use crate::capture::{self, Demand, Image, Layout, Names, Request};
 use crate::sources::topics::types_header;
 
 /// Returns the definition that is stored with a table's topic.
-pub(super) fn definition(names: &Names, schema: &Schema) -> CapturedTable {
-    let source_types = schema.columns.iter().filter_map(|column| {
+pub(super) fn definition(names: &Names, schema: &Schema, excluded: &[usize]) -> CapturedTable {
+    let columns = || {
+        (0..schema.columns.len())
+            .filter(|at| !excluded.contains(at))
+            .map(|at| &schema.columns[at])
+    };
+    let source_types = columns().filter_map(|column| {
         let name = match column.data_type {
             Type::Enum(_) | Type::Set(_) => "enum",
             Type::Inet4 => "inet",
@@ -30,7 +36,7 @@ pub(super) fn definition(names: &Names, schema: &Schema) -> CapturedTable {
     });
     CapturedTable {
         name: names.join("."),
-        types: types_header(schema.columns.iter().map(|it| (&*it.name, type_name(it)))),
+        types: types_header(columns().map(|it| (&*it.name, type_name(it)))),
         key: schema.key.clone(),
         source_types: source_types.collect(),
         has_children: false,
@@ -61,7 +67,9 @@ impl Projection {
         session: &mut Session,
     ) -> Result<Self> {
         let (columns, key) = (schema.columns.clone(), schema.key_indexes());
-        let sources = request.project(&columns.iter().map(|it| &*it.name).collect::<Vec<_>>());
+        let mut sources = request.project(&columns.iter().map(|it| &*it.name).collect::<Vec<_>>());
+        let excluded = excluded_columns(&request.excluded, names, schema)?;
+        sources.retain(|it| it.is_none_or(|at| !excluded.contains(&at)));
 
         let mut charsets = vec![Arc::default(); columns.len()];
         for at in sources.iter().flatten().copied() {
@@ -90,7 +98,7 @@ impl Projection {
             foreign_keys: foreign_keys.collect(),
             definition: request
                 .is_for_topic()
-                .then(|| definition(names, schema).into()),
+                .then(|| definition(names, schema, &excluded).into()),
             layout,
             columns,
             key,

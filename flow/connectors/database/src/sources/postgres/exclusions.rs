@@ -3,20 +3,11 @@
 
 use super::catalog::Description;
 use super::pgoutput::Relation;
-use crate::capture::Names;
+use crate::capture::{column_in, unknown_exclusion};
 
 /// Entries of the form `[SCHEMA.]TABLE.COLUMN`.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Exclusions<'a>(pub(super) &'a [String]);
-
-/// Returns the column that an entry names, if it is about this table.
-fn column_in<'a>(entry: &'a str, [schema, table]: &Names) -> Option<&'a str> {
-    let of_table = |rest: &'a str| rest.strip_prefix(table.as_str())?.strip_prefix('.');
-    let qualified = entry
-        .strip_prefix(schema.as_str())
-        .and_then(|it| of_table(it.strip_prefix('.')?));
-    qualified.or_else(|| of_table(entry))
-}
 
 impl Exclusions<'_> {
     /// Marks the columns of the tables, and of those that inherit from them. Fails if an entry names no
@@ -41,10 +32,7 @@ impl Exclusions<'_> {
                 }
             }
             if !is_found {
-                problems.push(format!(
-                    "`exclude-columns` names {entry}, but no captured table has that column; write TABLE.COLUMN as the database \
-                     spells them. If it was renamed or dropped, correct the entry, and start the source with --reset"
-                ));
+                problems.push(unknown_exclusion(entry));
             }
         }
         match problems.is_empty() {

@@ -182,12 +182,7 @@ impl Endpoint for Postgres {
             Some(name) => format!("publication '{name}'"),
             None => format!("tables {}", self.tables.join(", ")),
         };
-        // The rows that the topic has would keep a column that is excluded later.
-        let tables = match self.exclude_columns.join(", ") {
-            columns if columns.is_empty() => tables,
-            columns => format!("{tables} without {columns}"),
-        };
-        Some(subject(tables, self.topic_per_table))
+        Some(subject(tables, &self.exclude_columns, self.topic_per_table))
     }
 
     fn check(&self) -> Result<(), String> {

@@ -29,7 +29,12 @@ const STORED_BYTES_MAX: usize = 60 << 20;
 static SHARED: Names = [String::new(), String::new()];
 
 /// Describes what the stored positions of a source refer to.
-pub(crate) fn subject(tables: String, has_topic_per_table: bool) -> String {
+pub(crate) fn subject(tables: String, excluded: &[String], has_topic_per_table: bool) -> String {
+    // The rows that the topic has would keep a column that is excluded later.
+    let tables = match excluded {
+        [] => tables,
+        columns => format!("{tables} without {}", columns.join(", ")),
+    };
     match has_topic_per_table {
         true => format!("with a topic for each of {tables}"),
         false => tables,
@@ -218,9 +223,13 @@ impl<'a> Publisher<'a> {
         let (mut is_empty, mut bytes) = (true, 0);
         while let Some(record) = history.next().await? {
             if !self.has_mirror() || host.has_transforms() {
-                self.context.log(format_args!(
-                    "warning: the snapshot follows earlier records in topic '{topic}'; if they are of the same tables, copies keep the rows that were deleted since"
-                ));
+                if !host.has_written(&record) {
+                    continue;
+                }
+                self.context.gap(format_args!(
+                    "topic '{topic}' has rows of an earlier run, and a source with transforms or without stored rows cannot tell \
+                     which of them were deleted since; delete the topic, empty the copies that do not follow it, and start the source again"
+                ))?;
                 return Ok(true);
             }
             is_empty &= record.value.is_none();

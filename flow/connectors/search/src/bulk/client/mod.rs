@@ -12,7 +12,9 @@ use flow_connector_api::sink::Ownership;
 use flow_connector_api::values::{host_of, parse_url};
 use flow_connector_api::{Backoff, Error, Result, tls};
 use reqwest::header::CONTENT_TYPE;
+use reqwest::{Method, RequestBuilder};
 use serde::Deserialize;
+use serde_json::Value;
 use url::Url;
 
 use super::Actions;
@@ -372,28 +374,14 @@ impl Client {
 
     async fn post(&self, lines: Vec<u8>, count: usize) -> Result<Vec<Item>> {
         let url = &self.settings.urls[self.host];
-        let mut request = self
+        let request = self
             .http
             .post(url.clone())
             .header(CONTENT_TYPE, "application/x-ndjson")
             .body(lines);
-        if let Some(login) = &self.settings.login {
-            request = login.authorize(request).await?;
-        } else if let Some(username) = &self.settings.username {
-            request = request.basic_auth(username, self.settings.password.as_ref());
-        }
-
-        let (host, mut body) = (host_of(url), Vec::new());
-        let mut response = request.send().await.map_err(Error::unavailable(&host))?;
-        while let Some(bytes) = response.chunk().await.map_err(Error::unavailable(&host))? {
-            body.extend_from_slice(&bytes);
-            if body.len() > RESPONSE_BYTES_MAX {
-                return Err(format!("the response of {host} exceeds 64 MiB").into());
-            }
-        }
-
+        let (response, body) = self.exchange(request).await?;
         let Response { items, error } = serde_json::from_slice(&body).unwrap_or_default();
-        let message = format!("{host} responded with {}", response.status());
+        let message = format!("{} responded with {}", host_of(url), response.status());
         match (response.status().as_u16(), error.and_then(|it| it.reason)) {
             (200..300, _) if items.len() == count => Ok(items),
             (200..300, _) => {
@@ -404,6 +392,57 @@ impl Client {
             (400, Some(reason)) => Err(format!("{message}: {reason}").into()),
             _ => Err(message.into()),
         }
+    }
+
+    /// Sends a request about an index, whose `path` starts with its name. Returns the status and the body.
+    pub(crate) async fn call(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<(u16, Value)> {
+        let url = self.settings.urls[self.host]
+            .join(&format!("./{path}"))
+            .map_err(|cause| cause.to_string())?;
+        let (host, mut request) = (host_of(&url), self.http.request(method, url));
+        if let Some(body) = body {
+            request = request
+                .header(CONTENT_TYPE, "application/json")
+                .body(body.to_string());
+        }
+        let result = self.exchange(request).await;
+        // Another host may be up.
+        if result.is_err() {
+            self.host = (self.host + 1) % self.settings.urls.len();
+        }
+        let (response, body) = result?;
+        match response.status().as_u16() {
+            408 | 429 | 500.. => Err(retry_later(
+                format!("{host} responded with {}", response.status()),
+                response.headers(),
+            )),
+            status => Ok((status, serde_json::from_slice(&body).unwrap_or_default())),
+        }
+    }
+
+    /// Sends a request to the host in use, and reads the body of its response.
+    async fn exchange(&self, mut request: RequestBuilder) -> Result<(reqwest::Response, Vec<u8>)> {
+        if let Some(login) = &self.settings.login {
+            request = login.authorize(request).await?;
+        } else if let Some(username) = &self.settings.username {
+            request = request.basic_auth(username, self.settings.password.as_ref());
+        }
+
+        let (host, mut body) = (host_of(&self.settings.urls[self.host]), Vec::new());
+        let mut response = request.send().await.map_err(Error::unavailable(&host))?;
+        while let Some(bytes) = response.chunk().await.map_err(Error::unavailable(&host))? {
+            body.extend_from_slice(&bytes);
+            if body.len() > RESPONSE_BYTES_MAX {
+                return Err(format!("the response of {host} exceeds 64 MiB").into());
+            }
+        }
+
+        Ok((response, body))
     }
 }
 

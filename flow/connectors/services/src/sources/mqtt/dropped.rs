@@ -15,8 +15,8 @@ const POSITION: &str = "dropped";
 #[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum OnDropped {
-    #[default]
     Warn,
+    #[default]
     Gap,
     /// The count is not subscribed to.
     Ignore,
@@ -59,7 +59,9 @@ impl DroppedCount {
             (_, OnDropped::Warn) => context.log(format_args!(
                 "warning: {message}; `on_dropped: gap` would stop the connector"
             )),
-            (_, OnDropped::Gap) => context.gap(message)?,
+            (_, OnDropped::Gap) => context.gap(format_args!(
+                "{message}; raise that limit, or set `on_dropped: warn` if only other clients exceed it"
+            ))?,
         }
         Ok(Chunk::default().at(POSITION, count))
     }

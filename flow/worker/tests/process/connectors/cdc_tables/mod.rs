@@ -2,6 +2,7 @@
 
 mod charsets;
 mod copies;
+mod exclusions;
 mod failover;
 mod hidden_writes;
 mod mysql;

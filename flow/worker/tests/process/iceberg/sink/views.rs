@@ -2,6 +2,7 @@
 
 use super::{catalog, send, sink_file};
 use crate::connectors::cdc_copies::Shop;
+use crate::connectors::held_tables::{Target, cross};
 use crate::connectors::rig::Rig;
 use crate::harness::wait_until;
 use crate::iceberg::scripts::Scripts;
@@ -64,15 +65,10 @@ fn a_table_equals_its_view_through_a_replacement_and_a_wider_type() {
         &["north, 4.50", "west, 7.00"],
     );
 
-    for name in ["keyed", "appended"] {
-        rig.flow(&format!("delete {name} --yes")).succeeds();
-    }
     shop.sql(
         "CREATE OR REPLACE MATERIALIZED VIEW revenue AS SELECT id % 2 AS odd, sum(cents * 0.125) AS cents FROM sales GROUP BY 1;
         CREATE OR REPLACE MATERIALIZED VIEW large AS SELECT * FROM payments WHERE n > 99",
     );
-    deploy("keyed", "revenue", "avro");
-    deploy("appended", "large", "avro");
     // A query fails if the column is widened between its planning and its scan.
     let scripts = Scripts::new(&catalog(rig));
     wait_until("the column is wider", || {
@@ -91,19 +87,64 @@ fn a_table_equals_its_view_through_a_replacement_and_a_wider_type() {
     shows(rig, "SELECT n FROM appended", &["100"]);
 
     shop.sql("CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n FROM payments");
-    sink_file(
-        rig,
-        catalog(rig),
-        ["total_copy", "total"],
-        "",
-        "format: avro",
-    );
-    rig.spawn("total_copy")
-        .fails_with("(PRIMARY KEY (id) NOT ENFORCED) AS SELECT");
-    shop.sql("CREATE TABLE named (PRIMARY KEY (id) NOT ENFORCED) AS SELECT 1 AS id, count(*) AS n FROM payments");
-    deploy("named_copy", "named", "avro");
+    deploy("total_copy", "total", "avro");
+    shows(rig, "SELECT n FROM total_copy", &["4"]);
     shop.sql("INSERT INTO payments (n) VALUES (2)");
-    shows(rig, "SELECT n FROM named_copy", &["5"]);
+    shows(rig, "SELECT n FROM total_copy", &["5"]);
+}
+
+/// The tables of a catalog.
+struct Lake(Scripts);
+
+impl Target for Lake {
+    fn deploy(&self, shop: &Shop, table: &str) {
+        let format = if table == "sales" {
+            "debezium-json"
+        } else {
+            "avro"
+        };
+        sink_file(
+            &shop.rig,
+            catalog(&shop.rig),
+            [table, table],
+            "",
+            &format!("format: {format}"),
+        );
+        shop.rig
+            .flow(&format!("deploy {table}.yaml --name copy-{table}"))
+            .succeeds();
+    }
+
+    fn rows(&self, table: &str, columns: &[&str]) -> Option<Vec<String>> {
+        let mut query = self.0.flow(
+            "run",
+            &format!("SELECT {} FROM {table}", columns.join(", ")),
+        );
+        let row = |line: &str| {
+            line.trim_start_matches("+I[")
+                .trim_end_matches(']')
+                .replace(", ", "|")
+        };
+        (query.exit_code() == Some(0)).then(|| query.stdout().lines().map(row).collect())
+    }
+}
+
+#[test]
+fn iceberg_equals_each_kind_of_table_through_all_changes() {
+    let shop = Shop::start();
+    cross(&shop, &Lake(Scripts::new(&catalog(&shop.rig))));
+}
+
+#[test]
+fn a_renamed_sink_does_not_write_its_topic_again() {
+    let rig = Rig::new();
+    rig.broker.produce("in", &[r#"{"n":1}"#]);
+    sink_file(&rig, catalog(&rig), ["t", "in"], "", "format: json");
+    rig.drain("t", 1);
+    rig.broker.produce("in", &[r#"{"n":2}"#]);
+    rig.flow("run t.yaml --name renamed").fails_with("job 't' has written topic 'in' to table db.t, so this job would repeat its rows; give it that name");
+    rig.drain("t", 2);
+    shows(&rig, "SELECT n FROM t", &["1", "2"]);
 }
 
 #[test]

@@ -162,7 +162,7 @@ fn age(database: Database, drop_key: &str) {
         "CREATE OR REPLACE MATERIALIZED VIEW total AS SELECT count(*) AS n, sum(v) AS v, max(v) AS top FROM {}",
         site.typed("orders")
     ));
-    site.flow("deploy shop.yaml --reset").succeeds();
+    site.flow("deploy shop.yaml --reset --yes").succeeds();
     site.create_lake("new_lake");
     site.create_copy("late");
     for table in &KEYED[1..] {
@@ -356,7 +356,7 @@ fn rename_key(partitions: i32) {
         query.stderr().contains("lack a column of its table's key")
     });
     site.capture("shop", "shop", "tables: [t]");
-    site.flow("deploy shop.yaml --reset").succeeds();
+    site.flow("deploy shop.yaml --reset --yes").succeeds();
     site.equals("typed.shop", "t");
     // This saves the wait for its next attempt.
     site.flow("resume stopped").succeeds();
@@ -415,7 +415,7 @@ fn rows_that_expire_are_reported_and_the_advice_restores_them() {
     site.follow_advice("shop", &topic);
     site.flow("pause shop").succeeds();
     site.database.sql("DELETE FROM orders WHERE id = 1");
-    site.flow("deploy shop.yaml --reset").succeeds();
+    site.flow("deploy shop.yaml --reset --yes").succeeds();
     site.flow("resume shop").succeeds();
     site.equals(&rows, "orders");
     site.sql(&format!(

@@ -1,0 +1,104 @@
+//! The notes of the sinks of an index, which are in the `_meta` of its mapping.
+
+use flow_connector_api::Result;
+use flow_connector_api::sink::{Holding, Note};
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::bulk::Client;
+
+const MEMBER: &str = "thalweg";
+const NOT_FOUND: u16 = 404;
+
+/// The index that holds a table. Its user needs no right beyond writing, but without those the sink cannot
+/// tell its documents from others.
+pub(crate) struct Index<'a> {
+    name: &'a str,
+    /// The name of the table's note.
+    origin: String,
+}
+
+impl<'a> Index<'a> {
+    pub(crate) fn new(name: &'a str, origin: u64) -> Self {
+        Self {
+            name,
+            origin: format!("{origin:016x}"),
+        }
+    }
+
+    async fn call(
+        &self,
+        client: &mut Client,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<(u16, Value)> {
+        client
+            .call(method, &format!("{}/{path}", self.name), body)
+            .await
+    }
+
+    /// Returns the status, and the `_meta` as an object.
+    async fn meta(&self, client: &mut Client) -> Result<(u16, Value)> {
+        let (status, indexes) = self.call(client, Method::GET, "_mapping", None).await?;
+        let all = indexes.as_object().into_iter().flat_map(|it| it.values());
+        let meta = all
+            .map(|it| &it["mappings"]["_meta"])
+            .find(|it| it.is_object());
+        Ok((status, meta.cloned().unwrap_or_else(|| json!({}))))
+    }
+
+    pub(crate) async fn inspect(&self, client: &mut Client) -> Result<Holding> {
+        let (status, meta) = self.meta(client).await?;
+        if status == NOT_FOUND {
+            return Ok(Holding::default());
+        }
+        // A count sees only the documents that have been refreshed.
+        let (refreshed, _) = self.call(client, Method::POST, "_refresh", None).await?;
+        let (_, counted) = self.call(client, Method::GET, "_count", None).await?;
+        let mut names = meta[MEMBER]
+            .as_object()
+            .into_iter()
+            .flat_map(|it| it.keys());
+        Ok(Holding {
+            has_rows: refreshed != 200 || counted["count"] != 0,
+            note: meta[MEMBER][&self.origin]
+                .as_str()
+                .and_then(|it| Note::decode(it.parse().ok()?)),
+            has_other_notes: names.any(|it| *it != self.origin),
+        })
+    }
+
+    /// Returns false if the index does not exist yet.
+    pub(crate) async fn note(&self, client: &mut Client, note: Note) -> Result<bool> {
+        let ((status, mut meta), text) = (self.meta(client).await?, note.encode().to_string());
+        if status == 200 && meta[MEMBER][&self.origin] != text {
+            if !meta[MEMBER].is_object() {
+                meta[MEMBER] = json!({});
+            }
+            meta[MEMBER][&self.origin] = text.into();
+            self.call(
+                client,
+                Method::PUT,
+                "_mapping",
+                Some(json!({"_meta": meta})),
+            )
+            .await?;
+        }
+        Ok(status != NOT_FOUND)
+    }
+
+    /// Deletes all documents, and returns whether that has succeeded.
+    pub(crate) async fn clear(&self, client: &mut Client) -> Result<bool> {
+        let all = json!({"query": {"match_all": {}}});
+        let (status, done) = self
+            .call(
+                client,
+                Method::POST,
+                "_delete_by_query?refresh=true",
+                Some(all),
+            )
+            .await?;
+        Ok(status == 200 && done["deleted"] == done["total"])
+    }
+}
