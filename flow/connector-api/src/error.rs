@@ -85,7 +85,8 @@ impl From<Error> for flow_state::Error {
     fn from(error: Error) -> Self {
         match error {
             Error::Unavailable(cause) | Error::Throttled(cause, _) => Self::Interrupted(cause),
-            Error::Rejected(cause) | Error::Failed(cause) => Self::Failed(cause),
+            Error::Rejected(cause) => Self::Failed(flow_state::quoting::mark(&cause)),
+            Error::Failed(cause) => Self::Failed(cause),
         }
     }
 }

@@ -19,6 +19,7 @@ pub use cast::{cast, legacy_cast};
 pub use coercion::{assign, common_type};
 pub use date_pattern::DatePattern;
 pub use expr::{Context, Expr, ExprKind, Function};
+pub use functions::row_id::row_id;
 pub use functions::{
     call, call_external, function_names, guarded, standard, stream_function_names,
 };

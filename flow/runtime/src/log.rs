@@ -58,6 +58,7 @@ impl<S: Subscriber> Layer<S> for Lines {
                 name => write!(line, " {name}={value:?}"),
             };
         });
+        line = flow_state::quoting::plain(&line);
         if self.is_json {
             let (time, level) = (clock::format_ms(clock::now_ms()), metadata.level().as_str());
             line = serde_json::json!({"time": time, "level": level, "message": &line[start..]})

@@ -224,6 +224,29 @@ pub(crate) async fn open(
     crate::replicas::match_changelog(client, &job.name, &own).await
 }
 
+/// Creates the topics of a job again that its reset has left, once the job has computed their new rows.
+pub(crate) async fn renew(
+    home: &Cluster,
+    cluster: &ClusterConfig,
+    job: &Job,
+    tables: &mut PublishedTables,
+) -> Result<()> {
+    let (client, sinks) = (&home.client, job.plan.sinks.iter().map(|it| &it.table));
+    let own = sinks.filter(|it| kafka::owns_topic(it)).collect();
+    for result in EarlierResult::among(client, job, own).await? {
+        let id = result.clear(client, cluster).await?;
+        // If the rows are never committed, the next attempt must still take the topic for its own.
+        if let Some(mut pending) = PendingReset::read(client, &job.name).await? {
+            let earlier = pending.tables.values_mut();
+            for table in earlier.filter(|it| it.topic() == Some(&result.topic)) {
+                table.own_topic_id = Some(id.clone());
+            }
+            pending.store(client, &job.name).await?;
+        }
+    }
+    open(home, cluster, job, tables, false).await
+}
+
 /// A job runs without the right to record its topic.
 async fn record(client: &Arc<Client>, topic: &CreatedTopic) {
     if let Err(error) = topic.store(client).await {
@@ -250,8 +273,17 @@ impl EarlierResult {
     /// Returns the earlier results in the topics that the job is about to write again. Its
     /// changelog must still exist.
     pub async fn find(client: &Arc<Client>, job: &Job) -> Result<Vec<Self>> {
+        Self::among(client, job, result_tables(job).collect()).await
+    }
+
+    /// Whether its topic exists.
+    pub(crate) fn exists(&self) -> bool {
+        self.partitions.is_some()
+    }
+
+    async fn among(client: &Arc<Client>, job: &Job, tables: Vec<&Table>) -> Result<Vec<Self>> {
         let mut results = Vec::new();
-        for table in result_tables(job) {
+        for table in tables {
             let topic = table.options.required("topic")?;
             let Some(earlier) = earlier_result(client, job, topic).await? else {
                 continue;
@@ -286,12 +318,19 @@ impl EarlierResult {
 
     /// Deletes the topic and creates it again, because the records of a compacted topic cannot be
     /// deleted. Its subjects go too, since the new columns need not be compatible with the old
-    /// ones. The job must have been fenced.
-    pub async fn clear(&self, client: &Arc<Client>, cluster: &ClusterConfig) -> Result<()> {
+    /// ones. The job must have been fenced. Returns the id of the new topic.
+    pub async fn clear(&self, client: &Arc<Client>, cluster: &ClusterConfig) -> Result<String> {
         let created = match client.find_topic(&self.topic).await? {
             Some(topic) => CreatedTopic::find(client, &topic).await.unwrap_or_default(),
             None => None,
         };
+        if self.has_subjects {
+            let registry = kafka::registry::of_process(cluster, None)?;
+            for part in ["key", "value"] {
+                let subject = format!("{}-{part}", self.topic);
+                tokio::task::block_in_place(|| registry.delete(&subject))?;
+            }
+        }
         compacted::delete_topic(client, &self.topic).await?;
         let configs = self.configs.iter();
         let configs = Vec::from_iter(configs.map(|(key, value)| (key.as_str(), value.as_str())));
@@ -304,7 +343,7 @@ impl EarlierResult {
         let id = client.ensure_topic(&empty).await?.id.to_string();
         announce_topic(client, &self.topic, &self.job).await;
         if let Some(mut created) = created {
-            created.id = id;
+            created.id.clone_from(&id);
             if self.has_subjects {
                 created.subjects = ["key", "value"]
                     .map(|part| format!("{}-{part}", self.topic))
@@ -312,14 +351,6 @@ impl EarlierResult {
             }
             record(client, &created).await;
         }
-
-        if self.has_subjects {
-            let registry = kafka::registry::of_process(cluster, None)?;
-            for part in ["key", "value"] {
-                let subject = format!("{}-{part}", self.topic);
-                tokio::task::block_in_place(|| registry.delete(&subject))?;
-            }
-        }
-        Ok(())
+        Ok(id)
     }
 }

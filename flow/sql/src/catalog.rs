@@ -8,6 +8,12 @@ use flow_plan::{Column, Table};
 /// The option of a table whose primary key is that of a query. Such a key may be NULL, and a table
 /// of one row has none.
 pub const DERIVED_KEY: &str = "key.derived";
+/// The option of a result whose query has no key among its columns. Its primary key is a further column,
+/// which statements do not see. The value is `hash`, or `constant` for a result of one row.
+pub const HIDDEN_KEY: &str = "key.hidden";
+/// The option of a table whose keys have the widest type for each exact number, so that they stay the
+/// same when a column gets more digits.
+pub const WIDE_KEY: &str = "key.wide";
 /// The option of a table that `CREATE TABLE … AS` has made without a connector. Its topic belongs
 /// to the job.
 pub const OWNS_TOPIC: &str = "sink.owns-topic";
@@ -31,6 +37,12 @@ pub const KEY_COLUMN: &str = "_key";
 /// The other columns that every topic has.
 pub(crate) const METADATA_COLUMNS: [&str; 5] =
     ["_value", "_timestamp", "_partition", "_offset", "_headers"];
+
+/// Returns the column that is a table's [hidden key](HIDDEN_KEY).
+pub fn hidden_key(table: &Table) -> Option<usize> {
+    table.options.get(HIDDEN_KEY)?;
+    table.primary_key.first().copied()
+}
 
 /// Returns the columns that describe the record of a row, in every table of a topic.
 pub fn record_columns() -> [Column; 4] {
@@ -120,6 +132,17 @@ pub trait Catalog: Send + Sync {
     /// Whether release 0.6.0 or earlier has created the job. There, a name means a topic's records or
     /// their rows, whichever fits the statement, each table has a watermark, and `LIKE` gives Flink's rules.
     fn has_earlier_meanings(&self) -> bool {
+        false
+    }
+
+    /// Returns the job's secret for [hidden keys](HIDDEN_KEY). Without one, a result that lacks a key
+    /// is stored as changes, as in release 0.6.0.
+    fn key_secret(&self) -> Option<String> {
+        None
+    }
+
+    /// Whether the job's results have [wide keys](WIDE_KEY), which those of release 0.6.0 lack.
+    fn has_wide_keys(&self) -> bool {
         false
     }
 

@@ -14,10 +14,10 @@ mod session;
 use std::sync::Arc;
 
 pub use catalog::{
-    Access, COLUMN_COMMENT, Catalog, DEFAULT_SCHEMA, DERIVED_KEY, KEY_COLUMN, LookupError,
-    MARKS_CHANGES, OWNS_TOPIC, Obstacle, REPLACES_TABLE, ROW_PER_RECORD, TYPED_SCHEMA,
-    UNTYPED_FIELDS, column_of_field, declaration, field_of_column, record_columns,
-    view_declaration, watermark_clause,
+    Access, COLUMN_COMMENT, Catalog, DEFAULT_SCHEMA, DERIVED_KEY, HIDDEN_KEY, KEY_COLUMN,
+    LookupError, MARKS_CHANGES, OWNS_TOPIC, Obstacle, REPLACES_TABLE, ROW_PER_RECORD, TYPED_SCHEMA,
+    UNTYPED_FIELDS, WIDE_KEY, column_of_field, declaration, field_of_column, hidden_key,
+    record_columns, view_declaration, watermark_clause,
 };
 pub use command::{
     Command, DroppedTable, NewColumn, NewColumns, NewJob, NewRows, NewTable, NewView, TableKind,

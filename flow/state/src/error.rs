@@ -5,6 +5,8 @@ use std::path::Path;
 use flow_format::Fault;
 use thalweg_client::{ClientError, FetchError, ProduceError};
 
+use crate::quoting::mark;
+
 /// The result of everything in this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -37,7 +39,7 @@ impl Error {
     /// Names the origin of a rejected row.
     pub fn locate(self, origin: impl FnOnce(usize) -> String) -> Self {
         match self {
-            Self::Row(row, message) => Self::Failed(format!("{}: {message}", origin(row))),
+            Self::Row(row, message) => Self::Failed(format!("{}: {}", origin(row), mark(&message))),
             other => other,
         }
     }
@@ -114,7 +116,7 @@ impl From<flow_engine::EngineError> for Error {
     fn from(error: flow_engine::EngineError) -> Self {
         match error.row {
             Some(row) => Self::Row(row, error.message),
-            None => Self::Failed(error.message),
+            None => Self::Failed(mark(&error.message)),
         }
     }
 }
@@ -123,9 +125,8 @@ impl From<flow_format::RecordError> for Error {
     fn from(error: flow_format::RecordError) -> Self {
         match error.fault {
             Fault::Outage => Self::Interrupted(error.to_string()),
-            Fault::Record | Fault::Tombstone | Fault::Setup | Fault::Truncation => {
-                Self::Failed(error.to_string())
-            }
+            Fault::Record => Self::Failed(mark(&error.to_string())),
+            Fault::Tombstone | Fault::Setup | Fault::Truncation => Self::Failed(error.to_string()),
         }
     }
 }

@@ -16,6 +16,7 @@ pub mod names;
 mod older_rocksdb;
 mod position;
 mod prefix_filter;
+pub mod quoting;
 mod rocksdb_options;
 pub mod secrets;
 pub mod size;

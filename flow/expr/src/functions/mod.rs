@@ -15,6 +15,7 @@ pub mod numeric;
 mod printf;
 mod random;
 mod regex;
+pub(crate) mod row_id;
 pub mod source_types;
 pub mod standard;
 mod string;

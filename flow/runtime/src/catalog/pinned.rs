@@ -1,6 +1,7 @@
 //! The definitions that a job was planned with. It stores them, so that neither a restart nor a new
 //! schema changes its meaning.
 
+use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
 
 use flow_connect::tables::location_of;
@@ -16,6 +17,10 @@ pub(super) const RULES: &str = "rules";
 pub(super) const EXACT: &str = "exact";
 /// The entry that the jobs of release 0.6.0 and earlier lack. See [`Catalog::has_earlier_meanings`].
 pub(super) const ONE_MEANING: &str = "one meaning";
+/// See [`Catalog::key_secret`].
+const KEY_SECRET: &str = "key secret";
+/// See [`Catalog::has_wide_keys`]. A job has it from its creation, whether or not its key has a number.
+const WIDE_KEYS: &str = "wide keys";
 const PADDING: &str = "padding";
 /// Before a topic and its question, the entry with [`UNTYPED_FIELDS`]. Release 0.5.0 would refuse it as an option.
 const UNTYPED: &str = "untyped ";
@@ -76,10 +81,13 @@ impl PinnedCatalog {
     /// Returns the definitions with which a job gets the current tables, and keeps its rules.
     pub(crate) fn rules_of(stored: &Definitions) -> Definitions {
         let rules = stored.get(RULES).cloned().unwrap_or_default();
-        let meaning = stored.get_key_value(ONE_MEANING);
-        let meaning = meaning.map(|(key, value)| (key.clone(), value.clone()));
+        let kept = [ONE_MEANING, KEY_SECRET, WIDE_KEYS].map(|it| stored.get_key_value(it));
+        let kept = kept
+            .into_iter()
+            .flatten()
+            .map(|(key, value)| (key.clone(), value.clone()));
         let rules = (!stored.is_empty()).then(|| (RULES.to_owned(), rules));
-        rules.into_iter().chain(meaning).collect()
+        rules.into_iter().chain(kept).collect()
     }
 
     /// Returns the definitions for a new query of a job. Those of release 0.6.0 lose their topics,
@@ -120,6 +128,9 @@ impl PinnedCatalog {
         let mut used = lock(&self.used).clone();
         if !used.is_empty() && self.meaning() == Meaning::Rows {
             used.insert(ONE_MEANING.to_owned(), String::new());
+        }
+        if !used.is_empty() && self.has_wide_keys() {
+            used.insert(WIDE_KEYS.to_owned(), String::new());
         }
         used
     }
@@ -170,6 +181,26 @@ impl Catalog for PinnedCatalog {
 
     fn has_earlier_meanings(&self) -> bool {
         self.meaning() == Meaning::Earlier
+    }
+
+    fn key_secret(&self) -> Option<String> {
+        let mut used = lock(&self.used);
+        let known = used
+            .get(KEY_SECRET)
+            .or(self.stored.get(KEY_SECRET))
+            .cloned();
+        let secret = known.or_else(|| {
+            // The keys of this hasher come from the operating system.
+            let random = RandomState::new();
+            let halves = [0, 1].map(|it| format!("{:016x}", random.hash_one(it)));
+            (self.live.is_some() && self.meaning() == Meaning::Rows).then(|| halves.concat())
+        })?;
+        used.insert(KEY_SECRET.to_owned(), secret.clone());
+        Some(secret)
+    }
+
+    fn has_wide_keys(&self) -> bool {
+        self.stored.contains_key(WIDE_KEYS) || (self.stored.is_empty() && self.live.is_some())
     }
 
     fn has_exact_rules(&self) -> bool {

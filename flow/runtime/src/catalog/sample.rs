@@ -116,6 +116,8 @@ pub struct Sample {
     pub(super) has_changes: bool,
     /// Whether the topic's policy keeps only the last record of each key.
     pub(super) is_compacted: bool,
+    /// Whether it is a broker's view that can leave out the last record of a key.
+    pub(super) is_filtered: bool,
     /// The topic as it was when it was last sampled.
     extent: Option<Extent>,
 }
@@ -160,7 +162,7 @@ impl Sample {
         let is_compacted = stored.is_compacted(&records.client, topic).await?;
         let mut sample = lock(sample);
         (sample.extent, sample.newest.described) = (Some(extent), stored.captured(topic));
-        sample.is_compacted = is_compacted;
+        (sample.is_compacted, sample.is_filtered) = (is_compacted, stored.is_filtered);
         Ok(())
     }
 

@@ -16,6 +16,9 @@ use crate::state::tables::{PublishedTable, PublishedTables};
 /// How often a running job stores its state although that has not changed.
 pub(super) const RENEWAL_MS: i64 = 300_000;
 
+/// The entry for [`TableStates::is_filtered`].
+const FILTERED: &str = "filtered";
+
 /// Why a table is incomplete before its job runs.
 pub const STARTING: &str = "it is starting";
 
@@ -256,6 +259,8 @@ pub struct TableStates {
     pub definition: Option<String>,
     /// Whether they have said that its topic is compacted.
     is_compacted: bool,
+    /// Whether its topic is a broker's view that can show one record of a key and leave out a later one.
+    pub(super) is_filtered: bool,
 }
 
 impl TableStates {
@@ -264,6 +269,7 @@ impl TableStates {
         let mut all = client.table_entries(Some(topic)).await?;
         let definition = all.get_mut(topic).and_then(|it| it.remove(DEFINITION));
         let is_compacted = all.get(topic).is_some_and(|it| it.contains_key(COMPACTED));
+        let is_filtered = all.get(topic).is_some_and(|it| it.contains_key(FILTERED));
         let states = all
             .into_iter()
             .filter_map(|(topic, entries)| Some((topic, state_of(&entries)?)));
@@ -271,6 +277,7 @@ impl TableStates {
             states: states.collect(),
             definition,
             is_compacted,
+            is_filtered,
         })
     }
 

@@ -217,6 +217,16 @@ impl TopicDefinition {
                  its job's pool and READ on that job's changelog. topics.\"{topic}\" has a row for each change"
             )
         });
+        let has_updates = latest.is_some()
+            || typed
+                .iter()
+                .any(|it| it.options.get(ROW_PER_RECORD).is_none());
+        let of_filter = (has_updates && lock(sample).is_filtered).then(|| {
+            format!(
+                "topic '{topic}' is a view that can leave out the update of a row, so its records do not tell the current rows; \
+                 filter its source in SQL, as with a materialized view. topics.\"{topic}\" has a row for each record"
+            )
+        });
         Ok(Self {
             table,
             typed,
@@ -226,7 +236,7 @@ impl TopicDefinition {
             is_sampled: value.is_none(),
             untyped_in_rows,
             untyped,
-            ambiguity: ambiguity.or(of_parent),
+            ambiguity: ambiguity.or(of_parent).or(of_filter),
             unwritable,
         })
     }

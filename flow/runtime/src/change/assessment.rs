@@ -87,6 +87,27 @@ impl Change {
         }
         let mut stored = read.clone().unwrap_or_else(Manifest::empty);
         stored.dropped.extend(staged);
+        Self::of_manifest(job, read, stored, home, context)
+    }
+
+    /// Returns the start that would follow a reset which leaves this manifest.
+    pub(crate) fn after_reset(
+        job: &Job,
+        left: Manifest,
+        home: &Arc<Client>,
+        context: &Context,
+    ) -> Result<Self> {
+        Self::of_manifest(job, Some(left.clone()), left, home, context)
+    }
+
+    fn of_manifest(
+        job: &Job,
+        read: Option<Manifest>,
+        stored: Manifest,
+        home: &Arc<Client>,
+        context: &Context,
+    ) -> Result<Self> {
+        let (runtime, name) = (&context.runtime, &job.name);
         stored.check_format(name)?;
         let mut change = Self {
             flags: if stored.has_applied(job.change.id) {

@@ -2,6 +2,7 @@
 //!
 //! Planning changes nothing. It refuses what cannot be exact, and the runner carries out the rest.
 
+mod appended_rows;
 mod assessment;
 pub(crate) mod authors;
 pub(crate) mod beginning;
@@ -22,6 +23,7 @@ mod steps;
 pub(crate) mod writers;
 
 pub use crate::job::change::{ChangeFlags, OtherRows, UpgradeStatus};
+pub use appended_rows::keeps_appended_rows;
 pub(crate) use assessment::Change;
 pub use assessment::plan_change;
 pub use plan::{ChangePlan, Consent, Step};

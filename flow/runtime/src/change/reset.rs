@@ -4,11 +4,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use flow_connect::tables::{capabilities, location};
+use flow_connect::tables::{capabilities, connector_of, location};
 use flow_connector_api::table::{Context, Output};
 use flow_kafka::client::{Pace, is_authorized};
 use flow_kafka::table::history::has_fixed_start;
 use flow_kafka::table::is_kafka;
+use flow_plan::Source;
 use flow_state::cluster::ClusterConfig;
 use flow_state::directory::Directory;
 use flow_state::epoch::Epoch;
@@ -42,6 +43,11 @@ use crate::state::written_keys::{self, records_keys};
 
 const PARTIAL_REMEDY: &str = "--reset would replace the results with those of a part of the input, and --allow-inexact accepts that";
 
+/// Generated rows have no end that a replay could reach, and no earlier part to miss.
+fn is_generated(source: &Source) -> bool {
+    location(&source.table).starts_with("connector ")
+}
+
 /// A planned reset.
 pub struct Reset {
     /// What it does, or why it is refused.
@@ -64,10 +70,10 @@ impl Reset {
         let mut stored = unless_failed(changelog::read_manifest(home, name).await)?.flatten();
         let mut published =
             unless_failed(changelog::read_tables(home, name).await)?.unwrap_or_default();
-        if stored.is_none()
+        if (stored.is_none() || published.is_empty())
             && let Some(pending) = unless_failed(PendingReset::read(home, name).await)?.flatten()
         {
-            (stored, published) = (Some(pending.manifest), pending.tables);
+            (stored, published) = (stored.or(Some(pending.manifest)), pending.tables);
         }
         let is_lost = unless_failed(changelog::check_not_lost(home, name).await)?.is_none();
         let mut reset = Self {
@@ -124,7 +130,8 @@ impl Reset {
         Ok(reset)
     }
 
-    /// As [`Self::new`], but it is also refused if it could not delete the topic after the state.
+    /// As [`Self::new`], but the topic keeps its rows until the new ones are computed, if the sources can be
+    /// replayed beside the running job. It is also refused if it could not delete that topic.
     pub async fn of_view(job: &Job, home: &Arc<Client>, defaults: &ClusterConfig) -> Result<Self> {
         let mut reset = Self::new(job, home, defaults).await?;
         for EarlierResult { topic, .. } in &reset.results {
@@ -135,7 +142,27 @@ impl Reset {
                 );
             }
         }
+        let can_replay = |it: &Source| {
+            !is_generated(it) && connector_of(&it.table.options).is_ok_and(|it| it.can_go_back())
+        };
+        reset.remainder.refills = reset.results.iter().any(EarlierResult::exists)
+            && job.plan.sources.iter().all(can_replay);
         Ok(reset)
+    }
+
+    /// Whether the job computes its table before it creates the topic again.
+    pub(crate) fn refills(&self) -> bool {
+        self.remainder.refills
+    }
+
+    /// Returns the manifest that it leaves.
+    pub(crate) fn manifest(&self) -> Manifest {
+        let mut manifest = Manifest::empty();
+        manifest.set_lineage(Lineage {
+            is_reset: true,
+            ..self.remainder.clone()
+        });
+        manifest
     }
 
     /// Returns the sources of the results that the reset replaces.
@@ -147,12 +174,7 @@ impl Reset {
         context: &Context,
     ) -> Result<BTreeSet<usize>> {
         let (plan, control) = (&*matching.plan, &Control::default());
-        // Generated rows have no end that a replay could reach, and no earlier part to miss.
-        let is_generated = plan
-            .sources
-            .iter()
-            .any(|it| location(&it.table).starts_with("connector "));
-        let replays = !job.change.no_replay && !is_generated;
+        let replays = !job.change.no_replay && !plan.sources.iter().any(is_generated);
         let (check, mut overwritten) = (
             SinkCheck {
                 plan,
@@ -374,20 +396,20 @@ impl Reset {
             self.plan.refusal.is_none(),
             "a refused reset is not applied"
         );
-        let mut manifest = Manifest::empty();
-        manifest.set_lineage(Lineage {
-            is_reset: true,
-            ..self.remainder
-        });
+        // Until the topic is created again, only this record says that it is the job's own.
+        let (refills, mut keeps_topics) = (self.refills(), self.refills());
         let pending = PendingReset {
-            manifest,
+            manifest: self.manifest(),
             tables: self.published,
         };
         if self.plan.replays || !self.results.is_empty() {
             match pending.store(home, &self.job).await {
-                Err(Error::Failed(cause) | Error::Denied(cause)) => tracing::warn!(
-                    "if this reset is interrupted, the job forgets where it began and what it has written: {cause}"
-                ),
+                Err(Error::Failed(cause) | Error::Denied(cause)) => {
+                    keeps_topics = false;
+                    tracing::warn!(
+                        "if this reset is interrupted, the job forgets where it began and what it has written: {cause}"
+                    );
+                }
                 result => result?,
             }
         }
@@ -409,10 +431,10 @@ impl Reset {
             earlier = follower.into_store().zip(Some(directory));
         }
         changelog::discard(home, &self.job).await?;
-        for result in &self.results {
+        for result in self.results.iter().filter(|_| !keeps_topics) {
             result.clear(home, defaults).await?;
         }
-        if self.plan.replays {
+        if self.plan.replays || refills {
             let (tables, groups) = (PublishedTables::new(), ForeignGroups::default());
             let (mut changelog, _) = Changelog::claim(
                 home,
@@ -442,6 +464,9 @@ impl Reset {
             }
             changelog.commit_manifest(pending.manifest).await?;
         }
-        PendingReset::remove(home, &self.job).await
+        match keeps_topics {
+            true => Ok(()),
+            false => PendingReset::remove(home, &self.job).await,
+        }
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
-use flow_state::clock;
+use flow_state::{clock, quoting};
 use serde::{Deserialize, Serialize};
 
 /// Together they keep a report below about 100 KB.
@@ -29,8 +29,8 @@ impl OperatorLog {
     pub fn add(&self, job: &str, origin: &str, line: &str) {
         // A record that an operator prints must not control the terminal or forge a line.
         let line = line.replace(|c: char| c.is_control() && c != '\t', " ");
-        let mut text = format!("{origin}: {line}");
-        flow_state::log::relay(&format!("{job}/{text}"));
+        flow_state::log::relay(&format!("{job}/{origin}: {line}"));
+        let mut text = format!("{origin}: {}", quoting::without_values(&line));
         text.truncate(text.floor_char_boundary(REPORTED_BYTES_MAX));
         let mut lines = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let after_last = lines.back().map_or(0, |last| last.micros + 1);

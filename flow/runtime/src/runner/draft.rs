@@ -13,7 +13,7 @@ use flow_connect::tables::{open_sink, source_checkpoints, source_owners};
 use flow_connector_api::table::{Context, Sink};
 use flow_kafka::client::Position as SourcePosition;
 use flow_kafka::table::history::History;
-use flow_kafka::table::{ON_GAP, is_kafka};
+use flow_kafka::table::{ON_GAP, is_kafka, owns_topic};
 use flow_model::Changelog;
 use flow_plan::digest;
 use flow_state::cluster::Cluster;
@@ -164,6 +164,10 @@ impl<'a> Draft<'a> {
         for (index, matched) in matching.sinks.iter().enumerate() {
             let sink = &matching.plan.sinks[matched.destination.sinks[0]];
             let in_table = |error: Error| error.in_table(&sink.table.name);
+            // Its subjects may refuse the new schema until they are deleted.
+            if change.stored_lineage().refills && owns_topic(&sink.table) {
+                continue;
+            }
             if is_kafka(&sink.table)
                 || (sink.changelog == Changelog::Upsert && !is_in_catalog(&sink.table))
             {

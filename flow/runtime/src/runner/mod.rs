@@ -43,7 +43,7 @@ use flow_model::exact::{DIGITS_LOST, DIGITS_REMEDY};
 use flow_state::allowed_paths::Exemption;
 use flow_state::cluster::Cluster;
 use flow_state::names::topic_name;
-use flow_state::{Error, LocalStore, MemoryBudget, Result, clock};
+use flow_state::{Error, LocalStore, MemoryBudget, Result, clock, quoting};
 use thalweg_model::backoff::Backoff;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -58,12 +58,13 @@ use crate::result_topics;
 use crate::retention::{Warnings, watch_tables};
 use crate::state::changelog::Changelog;
 use crate::state::manifest::Manifest;
+use crate::state::pending_reset::PendingReset;
 use crate::state::tables::{self, PublishedTables};
 use allocators::return_memory_promptly;
 use announcer::{Announcer, Results};
 use claimant::Claimant;
 use committer::Committer;
-use draft::Setting;
+use draft::{Draft, Setting};
 use frontier::lower_watermarks;
 use outputs::open_sinks;
 use pipeline::Pipeline;
@@ -159,10 +160,20 @@ impl RunningJob {
     /// The latest snapshot. Its rates are averages over the recent calls.
     pub fn status(&self) -> JobStatus {
         let mut status = self.status.borrow().clone();
+        status.error = status.error.as_deref().map(quoting::plain);
         if let Ok(mut recent) = self.recent.lock() {
             recent.average(clock::now(), &mut status);
         }
         status
+    }
+
+    /// Returns the error of its status without the values of records, for users who may not read those.
+    pub fn reported_error(&self) -> Option<String> {
+        self.status
+            .borrow()
+            .error
+            .as_deref()
+            .map(quoting::without_values)
     }
 
     /// Whether the job has renewed its status or has ended since the last call.
@@ -267,6 +278,7 @@ impl Runner {
         let (phase, error) = match result {
             Ok(Ok(phase)) => (phase, None),
             Ok(Err(Error::Stopped)) => (Phase::Stopped, None),
+            Ok(Err(Error::Row(_, cause))) => (Phase::Failed, Some(quoting::mark(&cause))),
             Ok(Err(error)) => (Phase::Failed, Some(error.to_string())),
             Err(_) => (
                 Phase::Failed,
@@ -285,18 +297,18 @@ impl Runner {
     /// Runs the job. If its new version cannot take over, the previous one goes on.
     fn run_or_fall_back(&mut self) -> Result<Phase> {
         let cause = match self.run_with_restarts() {
-            Err(Error::Failed(cause) | Error::Denied(cause) | Error::Row(_, cause))
-                if self.job.previous.is_some() =>
-            {
+            Err(Error::Failed(cause) | Error::Denied(cause)) if self.job.previous.is_some() => {
                 cause
             }
+            Err(Error::Row(_, cause)) if self.job.previous.is_some() => quoting::mark(&cause),
             result => return result,
         };
-        let status = UpgradeStatus {
+        let mut status = UpgradeStatus {
             error: Some(cause.clone()),
             ..UpgradeStatus::default()
         };
         tracing::error!("the upgrade of job '{}' has {status}", self.job.name);
+        status.error = Some(quoting::without_values(&cause));
         self.control.upgrade.send_replace(Some(status));
         self.start_predecessor()?;
         while self
@@ -663,24 +675,67 @@ impl Runner {
 
     /// Resets a job that starts over, unless this version has already stored its state. So the next
     /// start completes an interrupted reset.
-    fn start_over(&mut self, home: &Cluster, context: &Context) -> Result<()> {
-        let Some(job) = &self.to_reset else {
+    fn start_over(
+        &mut self,
+        home: &Cluster,
+        context: &Context,
+        memory: MemoryBudget,
+    ) -> Result<()> {
+        let Some(job) = self.to_reset.clone() else {
             return Ok(());
         };
-        let (client, defaults) = (&home.client, &context.defaults);
-        context.runtime.block_on(async {
-            let stored = crate::state::changelog::read_manifest(client, &job.name).await?;
-            if stored.is_some_and(|it| it.has_applied(job.change.id)) {
-                return Ok(());
-            }
-            let reset = Reset::of_view(job, client, defaults).await?;
+        let (client, defaults, runtime) = (&home.client, &context.defaults, &context.runtime);
+        let is_done = || {
+            let stored =
+                runtime.block_on(crate::state::changelog::read_manifest(client, &job.name))?;
+            Ok::<_, Error>(stored.is_some_and(|it| it.has_applied(job.change.id)))
+        };
+        if !is_done()? {
+            let reset = runtime.block_on(Reset::of_view(&job, client, defaults))?;
             reset.plan.check()?;
             tracing::info!("job '{}' computes its table again", job.name);
-            self.claimant.standby = None;
-            reset.apply(client, defaults).await
-        })?;
+            if reset.refills() {
+                self.compute_first(&reset, home, context, memory)?;
+            }
+            if !is_done()? {
+                (self.claimant.standby, self.job.previous) = (None, None);
+                runtime.block_on(reset.apply(client, defaults))?;
+            }
+        }
         self.to_reset = None;
         Ok(())
+    }
+
+    /// Computes the table while the previous version runs, and then stops that. A query that fails has
+    /// changed nothing. The start after the reset continues from this draft.
+    fn compute_first(
+        &mut self,
+        reset: &Reset,
+        home: &Cluster,
+        context: &Context,
+        memory: MemoryBudget,
+    ) -> Result<()> {
+        self.control
+            .upgrade
+            .send_replace(Some(UpgradeStatus::default()));
+        self.start_predecessor()?;
+        let (job, control) = (&self.job, &self.control);
+        let mut change = Change::after_reset(job, reset.manifest(), &home.client, context)?;
+        change.survey(job, &home.client, context, control)?;
+        change.plan.check()?;
+        let setting = Setting {
+            job,
+            home,
+            context,
+            control,
+            memory,
+        };
+        Draft::open(setting, &change, &self.claimant.directory)?
+            .replay(&change, Default::default())?;
+        match self.predecessor.take().and_then(|mut it| it.stop()) {
+            Some(Err(Error::Fenced)) => Err(Error::Fenced),
+            _ => Ok(()),
+        }
     }
 
     /// Makes the stored job this version, claims it and restores its state.
@@ -691,16 +746,21 @@ impl Runner {
         memory: MemoryBudget,
     ) -> Result<(Arc<LocalStore>, Changelog, Manifest)> {
         let runtime = &context.runtime;
-        self.start_over(home, context)?;
+        self.start_over(home, context, memory)?;
         let mut change = self.plan_change(home, context)?;
         let results = match (change.has_stored(), change.needs_switch()) {
             (false, _) => Results::None,
             (true, false) => Results::Kept,
             (true, true) => Results::Replayed,
         };
-        let tables = runtime.block_on(self.open_tables(home, change.has_stored()))?;
+        let mut tables = runtime.block_on(self.open_tables(home, change.has_stored()))?;
         if change.needs_switch() {
+            let refills = change.stored_lineage().refills;
             self.upgrade(change, home, context, memory).run(&tables)?;
+            if refills {
+                runtime.block_on(PendingReset::remove(&home.client, &self.job.name))?;
+                tables = runtime.block_on(self.open_tables(home, true))?;
+            }
             self.job.previous = None;
             change = self.plan_change(home, context)?;
             assert!(

@@ -597,7 +597,11 @@ impl<'a> Pipeline<'a> {
             // The error comes first, or a view that it has left empty would pass for complete.
             if let Some(error) = self.engine.blocking_error() {
                 control.status.send_if_modified(|status| {
-                    status.phase == Phase::Running && status.error.replace(error).is_none()
+                    status.phase == Phase::Running
+                        && status
+                            .error
+                            .replace(flow_state::quoting::mark(&error))
+                            .is_none()
                 });
             }
             if is_committed {

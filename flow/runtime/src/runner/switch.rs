@@ -22,6 +22,7 @@ use crate::change::Change;
 use crate::change::beginning::is_in_transaction;
 use crate::change::contents::{Until, is_in_catalog, is_readable};
 use crate::difference::Difference;
+use crate::result_topics;
 use crate::state::changelog::Changelog;
 use crate::state::direct::DirectProducers;
 use crate::state::held_rows::{self, HeldRows};
@@ -85,6 +86,19 @@ impl Switch<'_> {
         draft.upload(change, &mut |epoch| {
             runtime.block_on(self.changelog.commit_state(epoch, self.store))
         })?;
+        let mut tables = tables.clone();
+        if change.stored_lineage().refills {
+            let Setting {
+                job, home, control, ..
+            } = self.setting;
+            control.check_stop()?;
+            runtime.block_on(result_topics::renew(
+                home,
+                &self.context.defaults,
+                job,
+                &mut tables,
+            ))?;
+        }
         self.settle_sinks()?;
         draft.read_sinks(change, Until::End)?;
         draft.check_rows(change)?;
@@ -105,7 +119,7 @@ impl Switch<'_> {
             }
             Err(error) => return Err(error),
         };
-        runtime.block_on(self.changelog.send_tables(tables))?;
+        runtime.block_on(self.changelog.send_tables(&tables))?;
         runtime.block_on(self.changelog.commit_manifest(change.manifest()))?;
         tracing::info!("job '{}' has switched to its new version", self.context.job);
         // Rows of another statement must not overtake the difference on the way to an Iceberg table.

@@ -168,9 +168,15 @@ fn redeclared(
         }
     });
     let has_other_kind = key(old) != key(&new.table)
-        || ["connector", "format", "value.format", "key.format"]
-            .iter()
-            .any(|it| old.options.get(it) != new.table.options.get(it));
+        || [
+            "connector",
+            "format",
+            "value.format",
+            "key.format",
+            flow_sql::HIDDEN_KEY,
+        ]
+        .iter()
+        .any(|it| old.options.get(it) != new.table.options.get(it));
     match now.is_declared {
         true => has_other_column || has_other_kind,
         false => has_other_column && !has_other_kind,

@@ -27,6 +27,10 @@ pub(crate) struct Lineage {
     pub(crate) applied: Vec<u64>,
     /// Whether `--reset` has left this record, and the sinks still have the earlier results.
     pub(crate) is_reset: bool,
+    /// Whether that reset has left the job's own topic as it was. The job computes all rows, and only then
+    /// creates the topic again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) refills: bool,
     /// Whether the job has ever dropped a row as late.
     pub(crate) has_late_rows: bool,
     /// The sources of this and of earlier versions, by id.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use flow_connect::tables::{capabilities, location};
 use flow_connector_api::table::Output;
-use flow_kafka::table::is_kafka;
+use flow_kafka::table::{is_kafka, owns_topic};
 use flow_plan::{Fingerprint, Keyed, Operator, Plan, Table, UnknownRows, digest};
 
 use super::lineage::{Lineage, Origins, Prefix, SinkRecord, SourceRecord, StateRecord};
@@ -63,7 +63,7 @@ pub(crate) enum Treatment {
     Muted,
     /// It gets the difference between its rows and those of the replay.
     Repaired,
-    /// It is new and append-only, and gets all rows.
+    /// It is new and append-only, or its topic is created again, and it gets all rows.
     Filled,
 }
 
@@ -192,6 +192,7 @@ impl Matching {
             lineage: Lineage {
                 script: version.script,
                 is_reset: false,
+                refills: false,
                 states: Vec::new(),
                 ..stored.clone()
             },
@@ -512,6 +513,9 @@ impl Matching {
                     varies || (scope == Scope::Everything && sink.destination.is_updating),
                     follows_new_state,
                 );
+                if stored.refills && owns_topic(sink.destination.table(&plan)) {
+                    sink.treatment = Treatment::Filled;
+                }
             }
             let replayed = self
                 .sinks

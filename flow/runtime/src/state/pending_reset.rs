@@ -24,7 +24,7 @@ async fn exists(client: &Client, job: &str) -> Result<bool> {
     Ok(topics.iter().any(|it| *it.name == *own.topic))
 }
 
-/// A reset that has begun. It counts only while the changelog has no manifest.
+/// A reset that has begun. Its manifest counts only while the changelog has none, and its tables likewise.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct PendingReset {
     /// The manifest that the reset leaves.

@@ -40,6 +40,23 @@ fn widens(old: &DataType, new: &DataType) -> bool {
     }
 }
 
+/// Whether a record that Avro or JSON has written with the type `old` can be read as `new`, with the
+/// same value. A sum has 38 digits at any scale.
+fn is_promoted(old: &DataType, new: &DataType) -> bool {
+    use DataType as T;
+    match (old, new) {
+        (T::Array(old), T::Array(new)) => widens(old, new) || is_promoted(old, new),
+        (T::Decimal(digits, places), T::Decimal(new_digits, new_places)) => {
+            places <= new_places
+                && (digits - places <= new_digits - new_places || *new_digits == 38)
+        }
+        (T::Timestamp(old), T::Timestamp(new)) | (T::TimestampLtz(old), T::TimestampLtz(new)) => {
+            old <= new
+        }
+        _ => old.is_integer() && *new == T::Double,
+    }
+}
+
 impl Shape {
     pub(crate) fn of(table: &Table) -> Self {
         let mut public = table.clone();
@@ -122,12 +139,13 @@ impl Shape {
         let may_widen = after
             .get("key.format")
             .is_none_or(|it| matches!(*it, "json" | "csv"));
+        let is_wide = after.contains_key(flow_sql::WIDE_KEY);
         let mut keys = old.primary_key.iter().zip(&new.primary_key);
         let has_same_key = old.primary_key.len() == new.primary_key.len()
             && keys.all(|(from, to)| {
                 let (from, to) = (&old.columns[*from], &new.columns[*to]);
-                let is_wider = may_widen
-                    && from.data_type.is_integer()
+                let is_wider = ((may_widen && from.data_type.is_integer())
+                    || (is_wide && from.data_type.digits().is_some()))
                     && widens(&from.data_type, &to.data_type);
                 from.name == to.name && (from.data_type == to.data_type || is_wider)
             });
@@ -137,13 +155,10 @@ impl Shape {
         let retyped = new.columns.iter().find(|to| {
             let mut earlier = old.columns.iter().filter(|from| from.name == to.name);
             earlier.any(|from| {
-                // Avro and JSON read an integer as a double.
-                let is_promoted = is_kafka(table)
-                    && from.data_type.is_integer()
-                    && to.data_type == DataType::Double;
-                !is_promoted
-                    && !matches!(to.data_type, DataType::Row(_))
-                    && !widens(&from.data_type, &to.data_type)
+                let fits = matches!(to.data_type, DataType::Row(_))
+                    || widens(&from.data_type, &to.data_type)
+                    || (is_kafka(table) && is_promoted(&from.data_type, &to.data_type));
+                !fits
             })
         });
         retyped

@@ -10,7 +10,8 @@ use super::result_table::Star;
 use super::views::View;
 use crate::ast::{ColumnDefinition, Declared, Like, Name, Object, TableDefinition};
 use crate::{
-    Access, At, DERIVED_KEY, ErrorKind, Obstacle, Outcome, Result, SqlError, UNTYPED_FIELDS, fail,
+    Access, At, DERIVED_KEY, ErrorKind, HIDDEN_KEY, Obstacle, Outcome, Result, SqlError,
+    UNTYPED_FIELDS, fail,
 };
 
 /// What a name in the script's catalog stands for.
@@ -143,7 +144,7 @@ impl Planner<'_> {
         }
         let is_result = query.is_some() && self.is_result_table(&definition);
         self.names_columns |= is_result;
-        let (rows, mut filled) = (
+        let (mut rows, mut filled) = (
             query
                 .map(|query| self.result(&query, Star::WithoutMetadata))
                 .transpose()?,
@@ -154,8 +155,8 @@ impl Planner<'_> {
                 .source_types
                 .clone_from(&self.cluster.result_types);
         }
-        if let Some(rows) = rows.filter(|_| is_result) {
-            self.store_result(name, &mut definition, rows)?;
+        if let Some(rows) = rows.as_mut().filter(|_| is_result) {
+            *rows = self.store_result(name, &mut definition, *rows)?;
         }
         for column in rows.iter().flat_map(|rows| &self.node(*rows).columns) {
             let (name, declared) = (
@@ -207,6 +208,11 @@ impl Planner<'_> {
         let includes = |feature| rule(feature).or(rule("ALL")) != Some("EXCLUDING");
         base.columns
             .retain(|(_, column)| feature(column).is_none_or(includes));
+        if !includes("OPTIONS") && base.options.get(HIDDEN_KEY).is_some() {
+            let key = std::mem::take(&mut base.primary_key);
+            base.columns
+                .retain(|it| key.iter().all(|key| key.text != it.0.text));
+        }
         for column in own.columns.drain(..) {
             let overwritten = |(name, old): &&mut (Name, ColumnDefinition)| {
                 name.text == column.0.text && feature(old).and_then(rule) == Some("OVERWRITING")

@@ -18,6 +18,7 @@ mod functions;
 mod graph;
 mod group;
 mod grouping_sets;
+mod hidden_key;
 mod homonyms;
 mod iceberg;
 mod inherited_order;

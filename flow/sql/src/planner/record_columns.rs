@@ -7,6 +7,7 @@ use super::Planner;
 use super::bind::Scope;
 use super::cluster::{IDLE_TIME, IDLE_TIMEOUT, definition_of};
 use super::graph::Named;
+use super::result_table::has_changes;
 use crate::ast::{ColumnDefinition, Declared, Name, Select, Statement, TableDefinition, TableRef};
 use crate::{Result, record_columns};
 
@@ -50,12 +51,9 @@ impl Planner<'_> {
         let format = option("format")
             .or(option("value.format"))
             .unwrap_or_default();
-        let has_changes = ["debezium-", "canal-", "maxwell-"]
-            .iter()
-            .any(|it| format.starts_with(it));
         // Without a key, nothing tells which record a change retracts.
         let has_records =
-            option("topic").is_some() && !(has_changes && table.primary_key.is_empty());
+            option("topic").is_some() && !(has_changes(format) && table.primary_key.is_empty());
         let all = record_columns()
             .into_iter()
             .filter(|_| self.cluster.has_record_columns && has_records);

@@ -4,9 +4,10 @@ use flow_model::{DataType, Options};
 
 use super::Planner;
 use super::cluster::Rules;
+use super::hidden_key::{CONSTANT, HASH};
 use crate::ast::{Name, Object, Statement, TableDefinition};
 use crate::catalog::METADATA_COLUMNS;
-use crate::{At, DERIVED_KEY, KEY_COLUMN, OWNS_TOPIC, Result};
+use crate::{At, DERIVED_KEY, HIDDEN_KEY, KEY_COLUMN, OWNS_TOPIC, Result, WIDE_KEY};
 
 pub(super) const AVRO: &str = "avro-confluent";
 
@@ -30,6 +31,13 @@ impl Star {
             }
         }
     }
+}
+
+/// Whether the records of a format are changes.
+pub(super) fn has_changes(format: &str) -> bool {
+    ["debezium-", "canal-", "maxwell-"]
+        .iter()
+        .any(|it| format.starts_with(it))
 }
 
 /// Whether an Avro schema can have this field.
@@ -69,15 +77,41 @@ impl Planner<'_> {
         self.is_result_table(definition) && !self.is_in_iceberg(name) && !self.is_in_hive(name)
     }
 
+    /// Returns the secret for a hidden key, if the rows need one and the statement has not chosen another form.
+    fn secret_for(&self, table: &TableDefinition, rows: usize) -> Option<String> {
+        let node = self.node(rows);
+        let has_key = !node.unique_keys.is_empty() && self.key_within(rows, &[]).is_none();
+        let has_own_form = table.options.iter().any(|(key, value)| {
+            key == "key.fields" || (key.ends_with("format") && has_changes(value))
+        });
+        let needs_key = node.updates && !has_key && table.primary_key.is_empty() && !has_own_form;
+        let catalog = self.cluster.catalog.as_ref();
+        catalog
+            .filter(|_| needs_key && self.cluster.is_exact())?
+            .key_secret()
+    }
+
     /// Gives the table a key and the options for storing `rows`. Those that the statement has
-    /// written win.
+    /// written win. Returns the rows with that key.
     pub(super) fn store_result(
-        &self,
+        &mut self,
         name: &Name,
         table: &mut TableDefinition,
-        rows: usize,
-    ) -> Result {
-        let (node, mut options) = (self.node(rows), Options::default());
+        mut rows: usize,
+    ) -> Result<usize> {
+        let mut options = Options::default();
+        if let Some(secret) = self.secret_for(table, rows) {
+            let is_one_row = self.key_within(rows, &[]).is_some();
+            rows = self.with_hidden_key(rows, &secret).at(name.position)?;
+            table.primary_key.push(Name {
+                text: self.node(rows).columns[self.width(rows) - 1].name.clone(),
+                qualifiers: Vec::new(),
+                position: name.position,
+            });
+            options.set(HIDDEN_KEY, if is_one_row { CONSTANT } else { HASH });
+            options.set("value.fields-include", "EXCEPT_KEY");
+        }
+        let node = self.node(rows);
         let derived_key = node.unique_keys.iter().min_by_key(|key| key.len());
         let derived_key = derived_key.filter(|_| node.updates && table.primary_key.is_empty());
         let is_upsert = derived_key.is_some() || !table.primary_key.is_empty();
@@ -115,6 +149,16 @@ impl Planner<'_> {
         let mut formats = Vec::new();
         if is_upsert && table.options.get("key.format").is_none() {
             formats.push(("key.", plain.to_owned()));
+            let has_number = node.columns.iter().any(|column| {
+                column.data_type.digits().is_some()
+                    && table.primary_key.iter().any(|it| it.text == column.name)
+            });
+            if has_number
+                && url.is_some()
+                && self.cluster.catalog.iter().any(|it| it.has_wide_keys())
+            {
+                options.set(WIDE_KEY, "true");
+            }
         }
         match written {
             Some(_) => {}
@@ -149,6 +193,6 @@ impl Planner<'_> {
             Rules::Flink => Rules::Flink,
             Rules::Query | Rules::Stream => Rules::Query,
         };
-        Ok(())
+        Ok(rows)
     }
 }

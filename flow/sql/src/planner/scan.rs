@@ -9,9 +9,10 @@ use super::Planner;
 use super::bind::Scope;
 use super::catalog::Entry;
 use super::graph::{event_clock, leaf, plain};
+use super::hidden_key::CONSTANT;
 use super::rewrite::{as_int, parts};
 use crate::ast::{ColumnDefinition, Name};
-use crate::{Access, At, Result, fail};
+use crate::{Access, At, HIDDEN_KEY, Result, fail, hidden_key};
 
 impl Planner<'_> {
     /// A `versioned` table is the right side of a temporal join, which takes upserts as they are.
@@ -92,6 +93,10 @@ impl Planner<'_> {
                 },
             ));
         }
+        if let Some(at) = hidden_key(&table) {
+            items.retain(|it| it.0 != table.columns[at].name);
+        }
+        let has_constant_key = table.options.get(HIDDEN_KEY) == Some(CONSTANT);
         let (mut watermark, mut watermark_lags) = (None, false);
         if let Some((column, term)) = &definition.watermark {
             let assumed = |planner: &Self, expr| {
@@ -181,7 +186,8 @@ impl Planner<'_> {
             .names
             .extend(mixed.map(|it| it.0.clone()));
         // The cast below keeps values apart.
-        let unique_keys = self.projection(node, items.clone()).unique_keys;
+        let mut unique_keys = self.projection(node, items.clone()).unique_keys;
+        unique_keys.extend(has_constant_key.then(Vec::new));
         for (name, expr) in items.iter_mut().filter(|_| self.cluster.is_exact()) {
             let whole = (name.clone(), SourceType::Numeric(Scale::Whole));
             if definition.source_types.contains(&whole) {

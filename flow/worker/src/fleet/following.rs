@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use flow_runtime::catalog::LiveCatalog;
 use flow_runtime::catalog::records::Records;
-use flow_runtime::change::{ChangeFlags, UpgradeStatus, has_replaced_input};
+use flow_runtime::change::{ChangeFlags, UpgradeStatus, has_replaced_input, keeps_appended_rows};
 use flow_runtime::job::{BadRecord, Environment, Job, JobStatus, Phase};
 use flow_runtime::runner::STACK_BYTES;
 use flow_runtime::script::Trouble;
@@ -236,6 +236,7 @@ impl View {
             match result {
                 Ok(()) => drop(self.obstacles.send_replace(None)),
                 Err(Error::Failed(cause) | Error::Denied(cause)) => {
+                    let cause = flow_state::quoting::without_values(&cause);
                     let text = format!(
                         "an input has changed, and the job keeps its rows because it cannot follow: {cause}"
                     );
@@ -295,7 +296,7 @@ impl View {
             .script
             .with_current_inputs(&self.job, catalog, trouble)
             .map_err(unknown)?;
-        let will_start_over = deployed.starts_over
+        let will_start_over = deployed.must_start_over()
             && stored
                 .as_ref()
                 .is_none_or(|it| !it.has_applied(deployed.change.id));
@@ -324,7 +325,7 @@ impl View {
             && (is_replaced
                 || cannot_replay
                 || will_start_over
-                || is_append_only(&job)
+                || (is_append_only(&job) && !keeps_appended_rows(&self.job.plan, &job.plan))
                 || proposal.plan.needs_new_table)
         {
             proposal.start_over(&registry, cluster).await?;

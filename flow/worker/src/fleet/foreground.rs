@@ -47,7 +47,10 @@ impl Announcement {
 
     pub(crate) fn update(&self, status: &JobStatus, job: &RunningJob) {
         self.warnings.send_replace((job.warnings(), job.caveats()));
-        self.status.send_replace(status.clone());
+        self.status.send_replace(JobStatus {
+            error: status.error.as_ref().and(job.reported_error()),
+            ..status.clone()
+        });
     }
 
     pub(crate) async fn close(self) {

@@ -33,6 +33,8 @@ pub(crate) struct Proposal {
     name: String,
     result_topics: Vec<String>,
     deployed: Option<Deployment>,
+    /// The script whose state is stored.
+    running: Option<Script>,
     reset: Option<Reset>,
 }
 
@@ -115,7 +117,7 @@ impl Proposal {
                 .unwrap_or_default(),
             change: flags.clone().identified(),
             starts_over: false,
-            previous: previous.filter(|_| plan.replays || !has_lineage),
+            previous: previous.clone().filter(|_| plan.replays || !has_lineage),
             plan: Some(deployed_plan(&plan, &job)),
             earlier_digest: Some(
                 deployed
@@ -134,12 +136,13 @@ impl Proposal {
             plan,
             deployment,
             deployed,
+            running: previous,
             reset,
         })
     }
 
-    /// Changes the plan, so that the worker computes the job's table again in a new topic. That is
-    /// refused if input has expired.
+    /// Changes the plan, so that the worker computes the job's table again beside the running version, and
+    /// then puts it into a new topic. That is refused if input has expired.
     pub(crate) async fn start_over(
         &mut self,
         registry: &Registry,
@@ -158,7 +161,7 @@ impl Proposal {
         if let Some(cause) = &self.dependents.obstacle {
             self.plan.refuse(name, cause);
         }
-        (deployment.starts_over, deployment.previous) = (true, None);
+        (deployment.starts_over, deployment.previous) = (true, self.running.clone());
         deployment.plan = Some(deployed_plan(&self.plan, &job));
         self.is_unchanged = false;
         Ok(())

@@ -123,6 +123,11 @@ impl Deployment {
         texts.any(|text| text.contains(name) || text.contains("topic-pattern"))
     }
 
+    /// Whether the worker resets the job. A change that was withdrawn has no flags left.
+    pub(crate) fn must_start_over(&self) -> bool {
+        self.starts_over && self.change != ChangeFlags::default()
+    }
+
     /// Returns the previous script if the `stored` state is still its own.
     pub(crate) fn pending_predecessor(&self, stored: Option<&Manifest>) -> Option<&Script> {
         self.previous
@@ -340,6 +345,38 @@ impl Registry {
             ..Event::now(event)
         });
         self.put(jobs_topic(), name, &deployment).await
+    }
+
+    /// Deploys the previous script again, unless the `deployed` one has taken over. Returns whether it has done so.
+    pub(crate) async fn withdraw(&mut self, name: &str, deployed: Deployment) -> Result<bool> {
+        let client = Arc::clone(&self.client);
+        let pending = async || {
+            let stored = changelog::read_manifest(&client, name).await?;
+            Ok::<_, Error>(deployed.pending_predecessor(stored.as_ref()).cloned())
+        };
+        if pending().await?.is_none() {
+            return Ok(false);
+        }
+        // Only a job that has stopped cannot switch meanwhile.
+        self.stop(name, deployed.clone()).await?;
+        let resumed = Deployment {
+            revision: clock::now_ms(),
+            ..deployed.clone()
+        };
+        let Some(script) = pending().await? else {
+            return self.put(jobs_topic(), name, &resumed).await.map(|()| false);
+        };
+        let previous = Deployment {
+            script,
+            previous: None,
+            plan: None,
+            change: ChangeFlags::default(),
+            starts_over: false,
+            ..resumed
+        };
+        self.change(name, previous, "cancelled")
+            .await
+            .map(|()| true)
     }
 
     /// Pauses a job and waits until no worker reports that it runs.

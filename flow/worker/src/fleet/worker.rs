@@ -55,7 +55,10 @@ struct Task {
     revision: i64,
     /// None once it has ended.
     running: Option<RunningJob>,
+    /// Its error quotes no record.
     status: JobStatus,
+    /// That error in full, for the worker's own log.
+    cause: Option<String>,
     upgrade: Option<UpgradeStatus>,
     log: Arc<OperatorLog>,
     ended: Instant,
@@ -413,7 +416,7 @@ impl Task {
         let plan = || {
             let mut job = deployment.script.plan(Some(name))?;
             job.change = deployment.change.clone();
-            job.starts_over = deployment.starts_over;
+            job.starts_over = deployment.must_start_over();
             job.previous = deployment
                 .previous
                 .as_ref()
@@ -448,6 +451,7 @@ impl Task {
         Self {
             revision: deployment.revision,
             running,
+            cause: status.error.clone(),
             status,
             log,
             ended: clock::now(),
@@ -488,6 +492,8 @@ impl Task {
                 )
             {
                 self.status = status;
+                self.cause = self.status.error.take();
+                self.status.error = self.cause.as_ref().and(running.reported_error());
             }
         }
         self.warnings = running.warnings();
@@ -559,7 +565,7 @@ impl Task {
                 event,
             ));
             if has_changed {
-                match &self.status.error {
+                match &self.cause {
                     Some(error) => tracing::error!("job '{name}' {phase}: {error}"),
                     None => tracing::info!("job '{name}' {phase}"),
                 }

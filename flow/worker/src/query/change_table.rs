@@ -184,6 +184,13 @@ impl LocalCopy {
         } else if !has_key && self.has_keyless && self.keyed > self.emptied {
             check_lost_key(records, &topic).await?;
         }
+        if self.rows.has_unmatched() {
+            return Err(format!(
+                "topic '{topic}' has events without a key that change or delete a row which it lacks, so they do not tell the \
+                 current rows; capture the table into a new topic, with a primary key or with whole old rows (REPLICA IDENTITY FULL). \
+                 topics.\"{topic}\" has a row for each event"
+            ).into());
+        }
         self.checked = Some(self.applied.clone());
         Ok(())
     }
@@ -292,12 +299,8 @@ impl ChangeTable {
     async fn snapshot(self: Arc<Self>, columns: Vec<usize>) -> flow_query::Result<Arc<Snapshot>> {
         let key = &self.table.primary_key;
         let needed = BTreeSet::from_iter(columns.iter().chain(key).copied());
-        // Without a key, the columns identify the rows, and older events may lack the unused ones.
-        let wanted = if key.is_empty() {
-            needed.clone()
-        } else {
-            (0..self.fields.len()).collect()
-        };
+        // Without a key, only all columns together show whether an event has found its row.
+        let wanted = BTreeSet::from_iter(0..self.fields.len());
         let suits = |it: &BTreeSet<usize>| needed.is_subset(it) && it.is_subset(&wanted);
         let mut snapshots = self.snapshots.lock().await;
         if let Some((_, earlier)) = snapshots.iter().find(|it| suits(it.0)) {

@@ -61,7 +61,10 @@ pub(super) struct JobTable {
     store: Arc<RowStore>,
     pub(super) topic: String,
     format: TableFormat,
+    /// Its columns, without a hidden key.
     fields: Vec<Field>,
+    /// The number of its columns with that key, which is the last.
+    width: usize,
     source_types: BTreeMap<String, String>,
     /// Whether a statement with PostgreSQL's types has created it.
     has_sql_types: bool,
@@ -94,6 +97,11 @@ impl JobTable {
         store: Arc<RowStore>,
     ) -> Result<Self> {
         let definition = table.clone();
+        let hidden = flow_sql::hidden_key(&table);
+        if let Some(at) = hidden {
+            table.columns[at..].rotate_left(1);
+            table.primary_key = vec![table.columns.len() - 1];
+        }
         let (mut format, width) = (TableFormat::parse(&table)?, table.columns.len());
         if format.changelog() == Changelog::Upsert {
             table.columns.extend(ORIGIN.map(|(key, data_type)| Column {
@@ -114,7 +122,7 @@ impl JobTable {
         let fields = table
             .columns
             .iter()
-            .take(width)
+            .take(width - usize::from(hidden.is_some()))
             .map(|column| column.field());
         Ok(Self {
             records,
@@ -122,9 +130,14 @@ impl JobTable {
             topic: table.options.required("topic")?.trim().to_owned(),
             format,
             fields: fields.collect(),
+            width,
             source_types,
             has_sql_types,
-            primary_key: table.primary_key,
+            primary_key: if hidden.is_some() {
+                Vec::new()
+            } else {
+                table.primary_key
+            },
             identity,
             copy: Mutex::default(),
             definition,
@@ -232,7 +245,7 @@ impl JobTable {
         } else {
             ORIGIN.len()
         };
-        let needs = vec![Need::All; self.fields.len() + origin];
+        let needs = vec![Need::All; self.width + origin];
         // These records are read once, so they would only push others out of the cache.
         let mut chunks = Records::new(Arc::clone(&self.records.client), 0).reader(extent);
         while let Some(chunk) = chunks.next().await? {

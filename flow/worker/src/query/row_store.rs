@@ -71,6 +71,7 @@ impl RowStore {
         RowSet {
             store: Arc::clone(self),
             id: self.next_id.fetch_add(1, Relaxed),
+            unmatched: AtomicU64::new(0),
         }
     }
 }
@@ -97,6 +98,8 @@ fn is_superseded(row: &[Value], stored: &[Value]) -> bool {
 pub(super) struct RowSet {
     store: Arc<RowStore>,
     id: u64,
+    /// The number of rows that were retracted more often than added.
+    unmatched: AtomicU64,
 }
 
 fn decode(mut value: &[u8]) -> Result<(i64, Vec<Value>)> {
@@ -139,6 +142,11 @@ impl RowSet {
             match merge {
                 Merge::Count => {
                     *count += row.kind.weight();
+                    match (*count, row.kind.adds()) {
+                        (-1, false) => _ = self.unmatched.fetch_add(1, Relaxed),
+                        (0, true) => _ = self.unmatched.fetch_sub(1, Relaxed),
+                        _ => {}
+                    }
                     if row.kind.adds() {
                         *values = row.values;
                     }
@@ -161,6 +169,11 @@ impl RowSet {
             }
         }
         Ok(self.store.db.write_without_wal(batch)?)
+    }
+
+    /// Whether it has counted the retraction of a row that it lacks.
+    pub(super) fn has_unmatched(&self) -> bool {
+        self.unmatched.load(Relaxed) > 0
     }
 
     /// Returns the rows as they are now.

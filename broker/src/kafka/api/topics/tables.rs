@@ -6,10 +6,12 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use thalweg_client::tables::{COMPACTED, VALUE_BYTES_MAX};
 use thalweg_metadata::config::ConfigLayers;
+use thalweg_metadata::config::ConfigResource;
 use thalweg_metadata::controller::{Outcome, Refusal};
 use thalweg_metadata::image::MetadataImage;
 use thalweg_metadata::record::TableEntry::{self, Definition, Inputs, State};
 use thalweg_metadata::record::{MetadataRecord, TableEntrySet};
+use thalweg_metadata::transforms::parse_transforms;
 use thalweg_model::ErrorCode;
 use thalweg_model::acl::Operation;
 use thalweg_wire::messages::IncrementalAlterConfigsRequest;
@@ -18,6 +20,9 @@ use thalweg_wire::messages::incremental_alter_configs_request::AlterConfigsResou
 
 use crate::kafka::call::Caller;
 use crate::kafka::rights::Rights;
+
+/// Among the entries of a view, says that it [may hide updates](may_hide_updates).
+const FILTERED: &str = "filtered";
 
 fn allows(rights: Option<&Rights>, operation: Operation, topic: &str) -> bool {
     rights.is_none_or(|it| it.topic(operation, topic))
@@ -93,15 +98,37 @@ pub(super) fn describe(name: &str, caller: &Caller) -> Vec<DescribeConfigsResour
                 ..DescribeConfigsResourceResult::default()
             })
         });
-    let compacted = (may(Operation::Read, name) && is_compacted(&image, name, caller)).then(|| {
-        DescribeConfigsResourceResult {
-            name: format!("{name}/{COMPACTED}").into(),
-            value: Some("true".into()),
-            documentation: None,
-            ..DescribeConfigsResourceResult::default()
-        }
+    let facts = [
+        (COMPACTED, is_compacted(&image, name, caller)),
+        (FILTERED, may_hide_updates(&image, name)),
+    ];
+    let facts = facts
+        .into_iter()
+        .filter(|it| it.1 && may(Operation::Read, name));
+    let facts = facts.map(|(key, _)| DescribeConfigsResourceResult {
+        name: format!("{name}/{key}").into(),
+        value: Some("true".into()),
+        documentation: None,
+        ..DescribeConfigsResourceResult::default()
     });
-    entries.chain(compacted).collect()
+    entries.chain(facts).collect()
+}
+
+/// Whether a topic is a view that can show one record of a key and leave out a later one.
+fn may_hide_updates(image: &MetadataImage, name: &str) -> bool {
+    let Some(view) = image.topic(name).filter(|it| it.view_of.is_some()) else {
+        return false;
+    };
+    let configs = image.configs(&ConfigResource::Topic(name.into()));
+    let setting = |name: &str| configs.get(name).map_or("", |text| text.trim());
+    let steps = parse_transforms(setting("view.transforms")).unwrap_or_default();
+    let skips = match setting("view.errors.tolerance") {
+        // The views of 0.6.0 and earlier keep skipping.
+        "" => image.view_owner(view.id).is_none(),
+        tolerance => tolerance == "all",
+    };
+    let keeps_versions = |step: &str| matches!(step, "mask-json" | "keep-json" | "filter-key");
+    steps.iter().any(|it| skips || !keeps_versions(&it.uses))
 }
 
 /// Whether a topic, or the source of a view, keeps only the last record of each key.

@@ -4,7 +4,7 @@ use flow_connector_api::table::{metadata_columns, physical_columns};
 use flow_format::Format;
 use flow_model::{Changelog, DataType, Field, Options};
 use flow_plan::Table;
-use flow_sql::{DERIVED_KEY, ROW_PER_RECORD};
+use flow_sql::{DERIVED_KEY, HIDDEN_KEY, ROW_PER_RECORD, WIDE_KEY};
 
 use super::registry;
 
@@ -203,8 +203,22 @@ fn key_part(table: &Table, is_upsert: bool, prefix: &str) -> Result<Option<Part>
             None => Ok(None),
         };
     }
+    if options.get(HIDDEN_KEY).is_some() {
+        options.choice(HIDDEN_KEY, &["hash", "constant"])?;
+        if !is_upsert || columns.len() != 1 {
+            return Err(format!(
+                "option '{HIDDEN_KEY}' needs 'upsert-kafka' and a PRIMARY KEY of one column"
+            ));
+        }
+    }
+    let is_wide = is_upsert && options.flag(WIDE_KEY, false)?;
     let fields = columns.iter().map(|index| {
         let mut field = table.columns[*index].field();
+        field.data_type = match field.data_type {
+            DataType::Decimal(_, scale) if is_wide => DataType::Decimal(38, scale),
+            integer if is_wide && integer.is_integer() => DataType::BigInt,
+            other => other,
+        };
         let name = field
             .name
             .strip_prefix(prefix)

@@ -636,6 +636,7 @@ impl KafkaSource {
         let is_captured_row = self.awaits_corrections() && self.change_events.is_some();
         let Some(writer) = &mut self.dead_letter_writer else {
             self.bad_offset = record.offset;
+            let cause = &flow_state::quoting::mark(cause);
             if is_captured_row && record.key.is_some() {
                 let offset = record.offset.unwrap_or_default();
                 let remedy = "A view follows a wider type by itself. Correct or delete that row in its database only if its value is wrong, and the job goes on at its next attempt";

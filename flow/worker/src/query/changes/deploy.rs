@@ -3,16 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flow_connect::tables::location;
 use flow_model::Changelog;
-use flow_plan::Plan;
-use flow_runtime::change::ChangeFlags;
+use flow_runtime::change::{ChangeFlags, keeps_appended_rows};
 use flow_runtime::job::{Job, Phase, legal_name};
 use flow_runtime::script::{Purpose, Trouble};
 use flow_runtime::state::compacted::CompactedMap;
 use flow_sql::NewJob;
 use flow_state::names::{jobs_topic, program, status_topic};
-use flow_state::{Result, clock};
+use flow_state::{Error, Result, clock};
 use thalweg_model::acl::Operation;
 
 use super::needs::DEPLOY_JOB;
@@ -28,22 +26,6 @@ const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(10);
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Whether the only sink of `new` is append-only, and has other rows than that of `old`.
-fn changes_appended_rows(old: &Plan, new: &Plan) -> bool {
-    let contents = |plan: &Plan| {
-        let sources = Vec::from_iter(plan.sources.iter().map(|it| Some(location(&it.table))));
-        let print = plan
-            .fingerprints(&sources, &|_| 0)
-            .swap_remove(plan.node_of_sink(0));
-        (
-            print.rows,
-            print.columns,
-            plan.sinks[0].table.columns.clone(),
-        )
-    };
-    new.sinks[0].changelog == Changelog::Append && contents(old) != contents(new)
-}
 
 /// Fails unless a job still has this script. Deployments are written without a transaction.
 fn check_script(jobs: &CompactedMap, job: &str, script: Option<&str>) -> Result<()> {
@@ -89,9 +71,10 @@ impl Change {
         // State of this name without a deployment may belong to any job of `run`.
         new.replaces &= owner.is_some();
         let (job, mut proposal) = self.propose(&registry, &new, name).await?;
-        let has_outdated_rows = owner
-            .as_ref()
-            .is_some_and(|it| changes_appended_rows(&it.plan, &job.plan));
+        let has_outdated_rows = owner.as_ref().is_some_and(|it| {
+            job.plan.sinks[0].changelog == Changelog::Append
+                && !keeps_appended_rows(&it.plan, &job.plan)
+        });
         let needs_new_table = owner.is_some() && proposal.plan.needs_new_table;
         let starts_over = needs_new_table || has_outdated_rows;
         if starts_over && (new.is_view || !needs_new_table) {
@@ -113,8 +96,6 @@ impl Change {
                 return Err(format!("{refusal}\nTo pass a flag, save the statement as {name}.sql, and run `{} deploy {name}.sql`", program()).into());
             }
             Some(refusal) => return Err(refusal.into()),
-            // The old rows are deleted before the worker computes the new ones.
-            None if starts_over => self.try_out(table, Plan::clone(&job.plan)).await?,
             None => {}
         }
         proposal
@@ -146,15 +127,42 @@ impl Change {
             ));
         }
         drop(turn);
-        if self
+        let started = self
             .await_start(&registry, name, Some(&script), owner.is_some())
-            .await?
+            .await;
+        if let Err(Error::Failed(cause)) = &started
+            && self.withdraw(&mut registry, table, name, &script).await?
         {
+            return Err(format!("`{table}` keeps its query and its rows, because {cause}").into());
+        }
+        if started? {
             for (view, revision) in views {
                 self.await_rebuild(&registry, &view, revision).await?;
             }
         }
         Ok(tag)
+    }
+
+    /// Takes back the failed `script` of a job, which a restart could otherwise apply at any later time.
+    /// Returns false if it has taken over, or if the job has another one.
+    async fn withdraw(
+        &self,
+        registry: &mut Registry,
+        table: &str,
+        job: &str,
+        script: &str,
+    ) -> Result<bool> {
+        let turn = self.lock(table, super::Scope::Name).await?;
+        let deployed: Option<Deployment> = registry.read(jobs_topic()).await?.get(job)?;
+        let Some(deployed) = deployed.filter(|it| it.script.text == script) else {
+            return Ok(false);
+        };
+        let is_withdrawn = registry.withdraw(job, deployed).await?;
+        drop(turn);
+        if is_withdrawn {
+            self.await_start(registry, job, None, false).await?;
+        }
+        Ok(is_withdrawn)
     }
 
     /// Waits until the worker of a view has replaced this revision, and computed the view again.
@@ -216,7 +224,10 @@ impl Change {
             let planned = current.resolve(None, Some(name), purpose.resetting(true), None, || {
                 Ok(Arc::clone(catalog))
             });
-            let width = |job: &Job| job.plan.sinks[0].table.columns.len();
+            let width = |job: &Job| {
+                let table = &job.plan.sinks[0].table;
+                table.columns.len() - usize::from(flow_sql::hidden_key(table).is_some())
+            };
             if let Some(wider) = planned.ok().filter(|it| width(it) > width(&job)) {
                 (job, script) = (wider, current);
             }
@@ -288,7 +299,8 @@ impl Change {
                 is_running = upgrade.is_none() && status.phase == Phase::Running;
                 match (upgrade, status.phase, status.error) {
                     (Some(upgrade), ..) if upgrade.error.is_some() => {
-                        return Err(format!("the change of job '{name}' has {upgrade}\nReplace the table again, or withdraw the change with `{} cancel {name}`", program()).into());
+                        let cause = upgrade.error.unwrap_or_default();
+                        return Err(format!("the new query of job '{name}' fails: {cause}").into());
                     }
                     (Some(upgrade), ..) if is_due => {
                         progressed = clock::now();

@@ -1,6 +1,5 @@
 //! Computes the rows of a plan in this process, without writing them.
 
-use flow_kafka::table as kafka;
 use flow_model::Row;
 use flow_plan::Plan;
 use flow_runtime::runner::RunningJob;
@@ -43,35 +42,5 @@ impl Change {
             Some(error) => Err(error.into()),
             None => Ok(()),
         }
-    }
-
-    /// Fails if the new query of a table does so on the records that its topics have.
-    pub(super) async fn try_out(&self, table: &str, mut plan: Plan) -> Result<()> {
-        for source in &mut plan.sources {
-            // Other sources need not end, and bad records would be set aside twice.
-            if !kafka::is_kafka(&source.table)
-                || source.table.options.get("scan.dead-letter-topic").is_some()
-            {
-                return Ok(());
-            }
-            if source
-                .table
-                .options
-                .get("scan.bounded.mode")
-                .is_none_or(|it| it == "unbounded")
-            {
-                source
-                    .table
-                    .options
-                    .set("scan.bounded.mode", "latest-offset");
-            }
-        }
-        self.compute(plan, drop).await.map_err(|cause| match cause {
-            Error::Stopped => cause,
-            _ => format!(
-                "`{table}` keeps its query and its rows, because the new query fails: {cause}"
-            )
-            .into(),
-        })
     }
 }

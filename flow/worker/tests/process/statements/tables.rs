@@ -191,7 +191,7 @@ fn a_query_takes_the_name_of_a_dropped_table_and_a_failed_change_is_replaced() {
     cluster.psql("DROP TABLE revenue").succeeds();
     replace("(cents)").succeeds();
     cluster.becomes("SELECT sum(cents) FROM revenue", "1000\n");
-    replace("(1 / (cents - 300))").fails_with("Replace the table again");
+    replace("(1 / (cents - 300))").fails_with("keeps its query and its rows");
     replace("(cents / 10)").succeeds();
     cluster.becomes("SELECT sum(cents) FROM revenue", "100\n");
 }

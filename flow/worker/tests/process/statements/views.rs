@@ -34,7 +34,7 @@ fn a_replaced_view_rebuilds_the_views_on_top_and_cascade_drops_them() {
 
     let taxed = "SELECT shop, sum(cents * 0.5 * 1.25) AS v FROM payments GROUP BY shop";
     cluster
-        .psql(&format!("CREATE OR REPLACE TABLE net AS {taxed}"))
+        .psql("CREATE OR REPLACE TABLE net AS SELECT shop, max(shop) AS v FROM payments GROUP BY shop")
         .fails_with("the type of column `v` of `net` would change");
     cluster.view("net", taxed);
     cluster.has("twice", "1250.000|2\n");

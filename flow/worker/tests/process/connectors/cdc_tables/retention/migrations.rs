@@ -118,6 +118,48 @@ fn views_follow_the_migrations_of_postgres() {
 }
 
 #[test]
+fn views_keep_their_topics_when_a_large_value_arrives_before_they_have_followed() {
+    let site = Site::start(Database::postgres(""));
+    site.database
+        .sql("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 10), (2, 20)");
+    site.capture("shop", "shop", "tables: [t], topic-per-table: true");
+    let views = [
+        ("copied", "SELECT id, v FROM t ORDER BY 1"),
+        ("largest", "SELECT max(v) AS v FROM t"),
+        (
+            "grouped",
+            "SELECT count(*) AS n FROM t GROUP BY v ORDER BY 1",
+        ),
+    ];
+    let topic_ids = || {
+        views.map(|(name, query)| {
+            agree(&site, name, query);
+            let found = site
+                .broker
+                .runtime
+                .block_on(site.broker.client.find_topic(name));
+            found.unwrap().unwrap().id
+        })
+    };
+    let before = topic_ids();
+    for (name, _) in views {
+        site.flow(&format!("pause {name}")).succeeds();
+    }
+    site.database.sql(
+        "ALTER TABLE t ALTER id TYPE bigint, ALTER v TYPE bigint; INSERT INTO t VALUES (3000000000, 4000000000);
+        UPDATE t SET v = 11 WHERE id = 1; DELETE FROM t WHERE id = 2",
+    );
+    site.gives(
+        &format!("SELECT sum(v) FROM {}", site.typed("t")),
+        &site.database.sql("SELECT sum(v) FROM t"),
+    );
+    for (name, _) in views {
+        site.flow(&format!("resume {name}")).succeeds();
+    }
+    assert_eq!(topic_ids(), before);
+}
+
+#[test]
 fn views_follow_the_migrations_of_mysql() {
     migrate(
         Database::mysql(Flavor::MySql, ""),
