@@ -108,6 +108,14 @@ impl Codec {
         }
     }
 
+    /// Whether a key or a value that can be decoded has Protobuf fields that its JSON form lacks.
+    pub fn has_unknown_fields(&self, framed: &Framed<'_>) -> bool {
+        match &*self.parsed {
+            Parsed::Protobuf(it) => it.has_unknown_fields(&framed.payload.concat()),
+            Parsed::Avro(_) | Parsed::Json(_) => false,
+        }
+    }
+
     /// The names that the record name strategies use; for Protobuf, each with the indexes of its
     /// message.
     pub fn record_names(&self) -> Vec<(Option<Vec<usize>>, String)> {

@@ -174,6 +174,7 @@ fn keys_and_values_get_the_schemas_of_their_topic_or_are_refused() {
     );
     for (text, query) in [
         (encoded, ""),
+        (decoded.clone(), ""),
         (decoded, "?value_schema=topic"),
         (exported, ""),
     ] {
@@ -186,7 +187,7 @@ fn keys_and_values_get_the_schemas_of_their_topic_or_are_refused() {
         &broker,
         "consume t --from-beginning --decode=key,value -f %k%v",
     );
-    assert_eq!(read, [key, value].concat().repeat(7));
+    assert_eq!(read, [key, value].concat().repeat(9));
 
     post(
         &broker,
@@ -199,11 +200,11 @@ fn keys_and_values_get_the_schemas_of_their_topic_or_are_refused() {
         &broker,
         &format!("produce t -k south -v {value} --key-schema none"),
     );
-    let printed = cli(&broker, "consume t --offset 8 -o json");
+    let printed = cli(&broker, "consume t --offset 10 -o json");
     let warning = run(&broker, &["produce", "t", "--json"], printed.as_bytes()).stderr;
     assert!(warning.contains("pass --key-schema topic"), "{warning}");
     assert_eq!(
-        cli(&broker, "consume t --offset 7 --decode -f %k%v"),
+        cli(&broker, "consume t --offset 9 --decode -f %k%v"),
         ["south", value].concat().repeat(3)
     );
 }
@@ -313,4 +314,56 @@ fn a_schema_that_the_user_cannot_read_stops_only_records_that_need_it() {
         cli(&broker, "consume t --from-beginning"),
         "\0\0\0\0\x02\0\n\0\0\0\0\x02\0\n[]\n"
     );
+}
+
+#[test]
+fn decoded_records_keep_their_versions_and_unknown_fields_wherever_they_are_produced() {
+    let (broker, _data) = single_node();
+    for fields in ["string a = 1;", "string a = 1; int32 b = 2; M inner = 3;"] {
+        let schema = format!("syntax = \"proto3\"; message M {{ {fields} }}");
+        let body = json!({"schemaType": "PROTOBUF", "schema": schema}).to_string();
+        send(&broker, "POST /subjects/t-value/versions", &body, &[]).ok();
+    }
+    // The last one has the field 9 in its inner message.
+    let values = [
+        "\0\0\0\0\x01\0\n\x01x",
+        "\0\0\0\0\x02\0\x10\x07",
+        "\0\0\0\0\x02\0\x1a\x02\x48\x05",
+    ];
+    let records = json!(values.map(|it| json!({"value": it})));
+    post(&broker, "t", "", &records.to_string()).ok();
+
+    let read = send(
+        &broker,
+        "GET /api/v1/topics/t/records?decode=value",
+        "",
+        &[],
+    )
+    .ok();
+    let of_api = Vec::from_iter(
+        read["records"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(ToString::to_string),
+    );
+    let of_consumer = cli(
+        &broker,
+        "consume t --from-beginning -o json --decode --count 2",
+    );
+    let mut expected = values.to_vec();
+    for (lines, count) in [(of_api.join("\n"), 3), (of_consumer.clone(), 2)] {
+        let array = format!("[{}]", lines.trim().replace('\n', ","));
+        post(&broker, "t", "", &array).ok();
+        run_ok(&broker, &["produce", "t", "--json"], lines.as_bytes());
+        expected.extend(values[..count].repeat(2));
+    }
+    let stored = |topic| cli(&broker, &format!("consume {topic} --from-beginning -f %v"));
+    assert_eq!(stored("t"), expected.concat());
+
+    // A topic without a subject gets the JSON that the consumer was asked for.
+    let first = of_consumer.lines().next().unwrap();
+    run_ok(&broker, &["produce", "plain", "--json"], first.as_bytes());
+    post(&broker, "plain", "", first).ok();
+    assert_eq!(stored("plain"), r#"{"a":"x"}"#.repeat(2));
 }

@@ -22,7 +22,7 @@ use crate::limits::{
     BODY_BYTES_MAX, ENCODED_BYTES_MAX, ENCODING_TIME_MAX, ORIGINS_MAX, RECORDS_MAX,
 };
 use crate::offload::offload_large;
-use crate::registry::{Codecs, Encoding, Origin, SchemaSelection};
+use crate::registry::{Codecs, Encoding, SchemaSelection, Source};
 
 #[derive(Deserialize, utoipa::IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -152,7 +152,7 @@ pub(super) fn encode(
 }
 
 /// The schemas with which the records were decoded.
-fn origins(records: &[PendingRecord]) -> ApiResult<BTreeSet<(Part, Origin)>> {
+fn origins(records: &[PendingRecord]) -> ApiResult<BTreeSet<(Part, Source)>> {
     let of_part = |part| {
         let decoded = records.iter().filter_map(move |it| it.decoded(part));
         decoded.map(move |(origin, _)| (part, origin.clone()))

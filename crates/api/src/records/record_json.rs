@@ -9,11 +9,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 use thalweg_client::exported;
 use thalweg_model::batch::{Headers, Record};
+use thalweg_registry::Origin;
 use utoipa::ToSchema;
 
 use super::writer::PendingRecord;
 use crate::error::{ApiError, ApiResult};
-use crate::registry::{Decoded, Origin};
+use crate::registry::{Decoded, Source};
 
 /// A stored record. Bytes that are not UTF-8 are in the fields that end in `_base64`.
 #[derive(Serialize, ToSchema)]
@@ -26,7 +27,8 @@ pub(super) struct StoredRecord<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     key_base64: Option<AsBase64<'a>>,
-    /// In place of a key that `decode` has decoded: the text of its JSON.
+    /// In place of a key that `decode` has decoded: the text of its JSON. If that lacks Protobuf
+    /// fields that the schema does not have, `key_base64` has the bytes too.
     #[serde(skip_serializing_if = "Option::is_none")]
     key_json: Option<&'a str>,
     /// Its format, its Protobuf message unless that is the first, and its schema id: `Avro 7`.
@@ -127,11 +129,17 @@ struct Shown<'a> {
 impl<'a> Shown<'a> {
     fn of(data: Option<&'a [u8]>, decoded: &'a Decoded, limit: usize) -> Self {
         let error = match decoded {
-            Decoded::Json { format, json } => {
+            Decoded::Json {
+                format,
+                json,
+                is_partial,
+            } => {
+                let whole = data.filter(|_| *is_partial);
                 return Self {
+                    base64: whole.map(|it| AsBase64(&it[..limit.min(it.len())])),
                     json: Some(&json[..json.floor_char_boundary(limit)]),
                     format: Some(format),
-                    bytes: json.len(),
+                    bytes: json.len().max(whole.map_or(0, <[u8]>::len)),
                     ..Self::default()
                 };
             }
@@ -208,6 +216,10 @@ pub(super) struct NewRecord {
     key_json: Option<String>,
     /// The same for the value.
     value_json: Option<String>,
+    /// From `thalweg consume --decode`: the schema whose JSON is the text of the key. It needs `offset`.
+    key_schema: Option<String>,
+    /// The same for the value.
+    value_schema: Option<String>,
     /// In a decoded read: why the key is not decoded. It needs `offset`, and is not stored.
     key_error: Option<String>,
     /// The same for the value.
@@ -257,7 +269,7 @@ fn bytes(
 struct NewPart {
     /// What is stored if no schema encodes it.
     bytes: Option<Vec<u8>>,
-    decoded: Option<(Origin, String)>,
+    decoded: Option<(Source, String)>,
 }
 
 impl NewPart {
@@ -266,11 +278,24 @@ impl NewPart {
         base64: Option<String>,
         json: Option<String>,
         format: Option<String>,
+        schema: Option<&str>,
     ) -> ApiResult<Self> {
         let (text, origin) = (text_of(inline)?, format.as_deref().and_then(Origin::parse));
-        if json.is_some() && (text.is_some() || base64.is_some() || origin.is_none()) {
+        if let (Some(schema), Some(text)) = (schema.and_then(Origin::parse), &text) {
+            return Ok(Self {
+                bytes: Some(text.clone().into_bytes()),
+                decoded: Some((
+                    Source {
+                        origin: schema,
+                        needs_subject: true,
+                    },
+                    text.clone(),
+                )),
+            });
+        }
+        if json.is_some() && (text.is_some() || origin.is_none()) {
             return Err(ApiError::invalid(
-                "key_json and value_json need the format of a schema, and no other form of that part",
+                "key_json and value_json need the format of a schema, and no text of that part",
             ));
         }
         let Some(origin) = origin.filter(|_| base64.is_none()) else {
@@ -283,7 +308,13 @@ impl NewPart {
         let json = json.unwrap_or_else(|| inline.map_or("null", RawValue::get).to_owned());
         Ok(Self {
             bytes: Some(text.unwrap_or_else(|| json.clone()).into_bytes()),
-            decoded: Some((origin, json)),
+            decoded: Some((
+                Source {
+                    origin,
+                    needs_subject: false,
+                },
+                json,
+            )),
         })
     }
 }
@@ -336,6 +367,8 @@ impl NewRecord {
             ("topic", record.topic.is_some()),
             ("key_format", record.key_format.is_some()),
             ("value_format", record.value_format.is_some()),
+            ("key_schema", record.key_schema.is_some()),
+            ("value_schema", record.value_schema.is_some()),
             ("key_error", record.key_error.is_some()),
             ("value_error", record.value_error.is_some()),
         ];
@@ -348,12 +381,14 @@ impl NewRecord {
             record.key_base64,
             record.key_json,
             record.key_format,
+            record.key_schema.as_deref(),
         )?;
         let value = NewPart::of(
             record.value.as_deref(),
             record.value_base64,
             record.value_json,
             record.value_format,
+            record.value_schema.as_deref(),
         )?;
         let (is_key_decoded, is_value_decoded) = (key.decoded.is_some(), value.decoded.is_some());
         let header = |of: Header| Ok((of.name, bytes(of.value, of.value_base64, of.value_format)?));

@@ -20,7 +20,7 @@ use utoipa::ToSchema;
 
 use crate::error::{ApiError, ApiResult};
 use crate::limits::{BATCH_BYTES, RECORDS_MAX};
-use crate::registry::Origin;
+use crate::registry::Source;
 
 /// A record that is to be written.
 #[derive(Debug, Default)]
@@ -31,11 +31,11 @@ pub(super) struct PendingRecord {
     pub(super) partition: Option<i32>,
     pub(super) timestamp: Option<i64>,
     /// For the key and for the value, if it was decoded: its schema, and its JSON as it was written.
-    pub(super) decoded: [Option<(Origin, String)>; 2],
+    pub(super) decoded: [Option<(Source, String)>; 2],
 }
 
 impl PendingRecord {
-    pub(super) fn decoded(&self, part: Part) -> Option<&(Origin, String)> {
+    pub(super) fn decoded(&self, part: Part) -> Option<&(Source, String)> {
         let [key, value] = &self.decoded;
         part.of(key, value).as_ref()
     }

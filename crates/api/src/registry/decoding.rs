@@ -8,11 +8,10 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use thalweg_model::batch::Record;
-use thalweg_registry::{Codec, Framed, Part, Registry, SchemaId};
+use thalweg_registry::{Codec, Framed, Origin, Part, Registry, SchemaId};
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
-use super::origin::Origin;
 use super::schemas::visible;
 use crate::caller::Caller;
 
@@ -42,6 +41,8 @@ pub(crate) enum Decoded {
         /// The text of an [`Origin`].
         format: String,
         json: String,
+        /// Whether the data has Protobuf fields that the JSON lacks.
+        is_partial: bool,
     },
     /// It names a schema, but stays as it is for this reason.
     Failed(String),
@@ -145,13 +146,9 @@ impl RecordDecoder {
 
 fn to_json(codec: &Codec, framed: &Framed<'_>) -> Result<Decoded, String> {
     let json = String::from_utf8(codec.decode(framed)?).map_err(|error| error.to_string())?;
-    let origin = Origin {
-        format: codec.format(),
-        message: codec.other_message(framed),
-        id: codec.id(),
-    };
     Ok(Decoded::Json {
-        format: origin.to_string(),
+        format: Origin::of(codec, framed).to_string(),
         json,
+        is_partial: codec.has_unknown_fields(framed),
     })
 }

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::http::Method;
 use axum::response::IntoResponse;
 use thalweg_model::acl::Operation;
-use thalweg_registry::{Choice, Code, Codec, Part, Registry, Schema, Selector, Submission};
+use thalweg_registry::{Choice, Code, Codec, Origin, Part, Registry, Schema, Selector, Submission};
 
-use super::origin::Origin;
 use super::request::Call;
 use super::{access, schemas};
 use crate::audit::{Audited, PendingAudit, RegistryChange};
@@ -22,6 +21,14 @@ pub(crate) struct SchemaSelection {
     pub(crate) message: Option<String>,
 }
 
+/// The schema with which a key or a value of a request was decoded.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Source {
+    pub(crate) origin: Origin,
+    /// The user has asked a consumer for JSON, so a topic without a subject stores that.
+    pub(crate) needs_subject: bool,
+}
+
 /// The schemas of one request.
 pub(crate) struct Encoding {
     pub(crate) topic: String,
@@ -29,7 +36,7 @@ pub(crate) struct Encoding {
     /// The parts that get the topic's latest schema, if it has one.
     pub(crate) implied: Vec<Part>,
     /// The schemas with which records of the request were decoded.
-    pub(crate) origins: BTreeSet<(Part, Origin)>,
+    pub(crate) origins: BTreeSet<(Part, Source)>,
 }
 
 /// The compiled schemas of an [`Encoding`].
@@ -37,7 +44,7 @@ pub(crate) struct Codecs {
     /// Those that are selected or implied.
     pub(crate) chosen: Vec<(Part, Codec)>,
     /// Those that take their place for decoded records.
-    pub(crate) of_origins: BTreeMap<(Part, Origin), Codec>,
+    pub(crate) of_origins: BTreeMap<(Part, Source), Codec>,
 }
 
 /// The id of a schema in a subject. It is registered if it is not there.
@@ -150,8 +157,9 @@ impl Encoding {
                 chosen.push((part, selection.codec(registry, caller, &self.topic)?));
             }
         }
-        for (part, origin) in &self.origins {
-            let Some(selection) = self.selection_for(registry, caller, *part, origin) else {
+        for (part, source) in &self.origins {
+            let origin = &source.origin;
+            let Some(selection) = self.selection_for(registry, caller, *part, source) else {
                 continue;
             };
             let mut codec = selection.codec(registry, caller, &self.topic)?;
@@ -162,7 +170,7 @@ impl Encoding {
                     .select_message(name)
                     .map_err(|reason| ApiError::new(422, reason))?;
             }
-            of_origins.insert((*part, origin.clone()), codec);
+            of_origins.insert((*part, source.clone()), codec);
         }
         Ok(Codecs { chosen, of_origins })
     }
@@ -183,9 +191,12 @@ impl Encoding {
         registry: &Registry,
         caller: &Caller,
         part: Part,
-        origin: &Origin,
+        source: &Source,
     ) -> Option<SchemaSelection> {
-        let usual = self.selection(registry, part);
+        let (usual, origin) = (self.selection(registry, part), &source.origin);
+        if usual.is_none() && source.needs_subject {
+            return None;
+        }
         let subject = part.subject(&self.topic);
         let subject = registry.unaliased(&subject);
         let versions = registry.iter_with_id(origin.id, &subject);

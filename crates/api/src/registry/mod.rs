@@ -6,7 +6,6 @@ mod cache;
 mod contract;
 mod decoding;
 mod encoding;
-mod origin;
 mod over_kafka;
 mod paths;
 mod request;
@@ -27,8 +26,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{delete, get, post};
 
 pub(crate) use self::decoding::{Decoded, Parts, RecordDecoder};
-pub(crate) use self::encoding::{Codecs, Encoding, SchemaSelection, id_of_text};
-pub(crate) use self::origin::Origin;
+pub(crate) use self::encoding::{Codecs, Encoding, SchemaSelection, Source, id_of_text};
 pub(crate) use self::paths::normalize;
 pub(crate) use self::store::Store;
 pub use self::topic_codecs::{NoCodec, TopicCodecs};

@@ -91,7 +91,7 @@ impl LineReader {
             headers,
             timestamp: None,
             is_copy: false,
-            messages: [None, None],
+            schemas: [None, None],
         })
     }
 

@@ -140,7 +140,7 @@ impl Orders {
             headers: Vec::new(),
             timestamp: Some(now),
             is_copy: false,
-            messages: [None, None],
+            schemas: [None, None],
         })
     }
 }

@@ -244,7 +244,7 @@ impl RowReader {
             headers: Vec::new(),
             timestamp: time.map(field_time).transpose()?.flatten(),
             is_copy: false,
-            messages: [None, None],
+            schemas: [None, None],
         })
     }
 
@@ -329,7 +329,7 @@ impl Cells<'_> {
             },
             timestamp: record_time(self.text(either("timestamp", "ts")), exact)?,
             is_copy: exact,
-            messages: [None, None],
+            schemas: [None, None],
         })
     }
 
@@ -419,7 +419,7 @@ mod tests {
             ],
             timestamp: Some(1_700_000_000),
             is_copy: true,
-            messages: [None, None],
+            schemas: [None, None],
         });
         for delimiter in [",", ";", "tab"] {
             let writer = CsvWriter(delimiter.parse().unwrap());
@@ -452,7 +452,7 @@ mod tests {
                 headers: Vec::new(),
                 timestamp: Some(0),
                 is_copy: true,
-                messages: [None, None],
+                schemas: [None, None],
             };
             let writer = CsvWriter(delimiter.parse().unwrap());
             let mut out = Vec::new();

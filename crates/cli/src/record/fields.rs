@@ -49,7 +49,19 @@ const RECORD_FIELDS: &[&str] = &[
 
 /// Fields that say where and how a record was read. They count only if both offset and partition
 /// are present.
-const ORIGIN_FIELDS: &[&str] = &["offset", "partition", "topic", "key_format", "value_format"];
+const ORIGIN_FIELDS: &[&str] = &[
+    "offset",
+    "partition",
+    "topic",
+    "key_format",
+    "value_format",
+    "key_json",
+    "value_json",
+    "key_schema",
+    "value_schema",
+    "key_error",
+    "value_error",
+];
 
 /// Further fields of a record as `kcat -J` writes it.
 const KCAT_FIELDS: &[&str] = &["payload", "ts", "tstype", "broker"];

@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use thalweg_model::batch::{Header, Record};
 
 use super::fields::{self, FieldSelection, Layout};
-use super::{Draft, Origin};
+use super::{DecodedWith, Draft, Origin};
 use crate::client::exported;
 use crate::source::{InputError, shortened};
 use crate::time_text::{field_time, record_time};
@@ -32,6 +32,11 @@ pub(crate) struct JsonRecord<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
     headers: Vec<JsonHeader<'a>>,
+    /// The schema with which the key was decoded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) key_schema: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) value_schema: Option<&'a str>,
 }
 
 #[derive(Debug, serde::Serialize)]
@@ -56,6 +61,8 @@ impl<'a> JsonRecord<'a> {
             value,
             value_base64,
             headers: record.headers.map(header).collect(),
+            key_schema: None,
+            value_schema: None,
         }
     }
 }
@@ -294,27 +301,17 @@ fn record_fields(object: &Object<'_>, exact: bool) -> Result<Draft, InputError> 
         Some(headers) => headers_of(headers.get())?,
         None => Vec::new(),
     };
-    let (mut is_copy, mut messages) = (exact, [None, None]);
-    let parts = [
-        (&mut key, KEY_FIELDS, "__key_schema_id"),
-        (&mut value, VALUE_FIELDS, "__value_schema_id"),
-    ];
-    for ((data, [field, _, format], header), message) in parts.into_iter().zip(&mut messages) {
-        let format = object.get(format)?.map(RawValue::get);
-        let format = format.and_then(|it| it.strip_prefix('"')?.strip_suffix('"'));
-        let Some(format) = format.filter(|it| !it.is_empty() && exported::is_schema(it)) else {
+    let (mut is_copy, mut schemas) = (exact, [None, None]);
+    let parts = [(&mut key, "key"), (&mut value, "value")];
+    for ((data, part), schema) in parts.into_iter().zip(&mut schemas) {
+        let Some((decoded_with, json)) = decoded_part(object, part)? else {
             continue;
         };
-        // The console has decoded this part, so the header with its schema no longer applies.
+        // The header with its schema no longer applies.
+        let header = format!("__{part}_schema_id");
         headers.retain(|(name, _)| name != header.as_bytes());
-        is_copy = false;
-        // Here `null` is a value of the schema and no tombstone, and `"5"` differs from `5`.
-        if let Some(json) = object.get(field)? {
-            *data = Some(json.get().as_bytes().to_vec());
-        }
-        if let ["Protobuf", name, _id] = Vec::from_iter(format.split(' '))[..] {
-            *message = Some(name.to_owned());
-        }
+        is_copy &= decoded_with.needs_subject;
+        (*data, *schema) = (json, Some(decoded_with));
     }
     Ok(Draft {
         key,
@@ -322,8 +319,46 @@ fn record_fields(object: &Object<'_>, exact: bool) -> Result<Draft, InputError> 
         headers,
         timestamp: timestamp.flatten(),
         is_copy,
-        messages,
+        schemas,
     })
+}
+
+type DecodedPart = (DecodedWith, Option<Vec<u8>>);
+
+/// The schema and the JSON of the key or the value, if the console, the HTTP API or a consumer has
+/// decoded it. Its bytes take precedence, because they are only there if the JSON lacks something.
+fn decoded_part(object: &Object<'_>, part: &str) -> Result<Option<DecodedPart>, InputError> {
+    let text = |suffix: &str| {
+        let member = object.get(&format!("{part}{suffix}"))?;
+        member.map_or(Ok(None), raw_bytes)
+    };
+    let label = |suffix: &str| -> Result<Option<String>, InputError> {
+        let label = text(suffix)?.map(|it| String::from_utf8_lossy(&it).into_owned());
+        Ok(label.filter(|it| !it.is_empty() && exported::is_schema(it)))
+    };
+    if text("_base64")?.is_some() {
+        return Ok(None);
+    }
+    let (label, needs_subject, json) = match (label("_format")?, label("_schema")?, text("_json")?)
+    {
+        (Some(label), _, Some(json)) => (label, false, Some(json)),
+        // Here `null` is a value of the schema and no tombstone, and `"5"` differs from `5`.
+        (Some(label), _, None) => (label, false, object.get(part)?.map(|it| it.get().into())),
+        (None, _, Some(_)) => {
+            return Err(InputError::new(format!(
+                "'{part}_json' needs the schema in '{part}_format'"
+            )));
+        }
+        (None, Some(label), None) => (label, true, text("")?),
+        (None, None, None) => return Ok(None),
+    };
+    Ok(Some((
+        DecodedWith {
+            label,
+            needs_subject,
+        },
+        json,
+    )))
 }
 
 fn timestamp_of(time: &RawValue, exact: bool) -> Result<Option<i64>, InputError> {
@@ -445,7 +480,7 @@ mod tests {
             ],
             timestamp: Some(77),
             is_copy: true,
-            messages: [None, None],
+            schemas: [None, None],
         };
         let line = written(&draft);
         assert_eq!(

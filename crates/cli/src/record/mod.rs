@@ -26,8 +26,17 @@ pub(crate) struct Draft {
     pub(crate) timestamp: Option<i64>,
     /// Whether a consumer has printed it, so that it is encoded only on request.
     pub(crate) is_copy: bool,
-    /// The Protobuf messages of the key and the value, where an export of the console names them.
-    pub(crate) messages: [Option<String>; 2],
+    /// The schemas with which the key and the value were decoded, where the input names them.
+    pub(crate) schemas: [Option<DecodedWith>; 2],
+}
+
+/// The schema of a key or a value that the input has as JSON.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DecodedWith {
+    /// Such as `Avro 7`.
+    pub(crate) label: String,
+    /// The user has asked a consumer for JSON, so a topic without a subject stores that.
+    pub(crate) needs_subject: bool,
 }
 
 impl Draft {

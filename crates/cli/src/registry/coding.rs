@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use thalweg_model::batch::Record;
-use thalweg_registry::{Choice, Codec, Part, Registry, SchemaId, Selector, Version};
+use thalweg_registry::{Choice, Codec, Origin, Part, Registry, SchemaId, Selector, Version};
 use thalweg_smartmodule_host::schemas::{Lookup, NoSchema, SchemaRef};
 
 use super::{Plain, RegistryAccess, Wanted};
 use crate::client::RegistryError;
 use crate::client::http::Method;
 use crate::failure::Failure;
-use crate::record::Draft;
+use crate::record::{DecodedWith, Draft};
 
 const PARTS: [Part; 2] = [Part::Key, Part::Value];
 
@@ -109,25 +109,26 @@ async fn codec(client: &RegistryAccess, root: Version) -> Result<Codec, Registry
     known.codec(&root).map_err(unusable)
 }
 
-/// Encodes one record as another Protobuf message than the first, and leaves the first selected.
-fn encode_as(codec: &mut Codec, message: &str, json: &[u8]) -> Result<Vec<u8>, String> {
-    codec.select_message(message)?;
-    let encoded = codec.encode(json);
-    let mut names = codec.record_names().into_iter();
-    if let Some((_, first)) = names.find(|(indexes, _)| indexes.as_deref() == Some(&[0])) {
-        codec.select_message(&first)?;
-    }
-    encoded
-}
-
 /// Turns JSON keys and values into those of Confluent's serializers.
 #[derive(Debug)]
 pub(crate) struct Encoder {
-    /// Each has its subject if no option has named the schema.
-    codecs: Vec<(Part, Codec, Option<String>)>,
-    /// The parts whose Protobuf message an option has named.
-    with_message: Vec<Part>,
+    client: RegistryAccess,
+    topic: String,
+    /// For keys and for values: the schema that an option names, or else the topic's latest.
+    chosen: [Option<Chosen>; 2],
+    /// For keys and for values: whether no option names a schema, not even `none`.
+    unnamed: [bool; 2],
+    /// The codecs for records that name the schema with which they were decoded.
+    of_origins: BTreeMap<(Part, DecodedWith), Option<Codec>>,
     records: u64,
+}
+
+#[derive(Debug)]
+struct Chosen {
+    version: Version,
+    codec: Codec,
+    /// Whether an option names its Protobuf message.
+    has_message: bool,
 }
 
 impl Encoder {
@@ -136,15 +137,11 @@ impl Encoder {
         client: RegistryAccess,
         topic: &str,
         choice: [Option<Wanted<'_>>; 2],
+        unnamed: [bool; 2],
     ) -> Result<Self, Failure> {
-        let (mut codecs, mut with_message) = (Vec::new(), Vec::new());
-        for (part, choice) in PARTS.into_iter().zip(choice) {
-            let Some(Wanted {
-                schema,
-                message,
-                is_implied,
-            }) = choice
-            else {
+        let mut chosen = [None, None];
+        for ((part, choice), chosen) in PARTS.into_iter().zip(choice).zip(&mut chosen) {
+            let Some(Wanted { schema, message }) = choice else {
                 continue;
             };
             let invalid = |reason| {
@@ -163,61 +160,137 @@ impl Encoder {
                 true => invalid(error.message).fix("`thalweg schema list` shows the subjects"),
                 false => error.into(),
             });
-            let mut codec = codec(&client, version?).await?;
+            let version = version?;
+            let mut codec = codec(&client, version.clone()).await?;
             message
                 .map(|name| codec.select_message(name))
                 .transpose()
                 .map_err(invalid)?;
-            with_message.extend(message.map(|_| part));
-            codecs.push((part, codec, is_implied.then_some(topic_subject)));
+            *chosen = Some(Chosen {
+                version,
+                codec,
+                has_message: message.is_some(),
+            });
         }
         Ok(Self {
-            codecs,
-            with_message,
+            client,
+            topic: topic.to_owned(),
+            chosen,
+            unnamed,
+            of_origins: BTreeMap::new(),
             records: 0,
         })
     }
 
-    /// Encodes the next record. Null stays null.
-    pub(crate) fn encode(&mut self, draft: &mut Draft) -> Result<(), Failure> {
-        self.records += 1;
-        if draft.is_copy && self.codecs.iter().all(|(.., implied)| implied.is_some()) {
-            return Ok(());
+    /// The version with which a record was decoded, unless the topic has only others. The latest
+    /// one could lack one of the record's fields, or give it a new one.
+    async fn own_version(
+        &self,
+        part: Part,
+        id: i32,
+        has_subject: bool,
+    ) -> Result<Option<Version>, RegistryError> {
+        let (subject, text) = (part.subject(&self.topic), id.to_string());
+        let found = async {
+            if has_subject {
+                let (path, query) = (["schemas", "ids", &text, "subjects"], [("deleted", "true")]);
+                let all = self.client.send(Method::GET, &path, &query, None).await?;
+                if !all
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .any(|it| *it == subject)
+                {
+                    return Ok(None);
+                }
+            }
+            by_id(&self.client, SchemaId::Id(id), &subject)
+                .await
+                .map(Some)
+        };
+        match found.await {
+            Err(error) if error.is_missing() => Ok(None),
+            // Kafka has no registry of its own.
+            Err(error)
+                if matches!(self.client, RegistryAccess::Cluster(_))
+                    && !has_subject
+                    && !error.is_transient =>
+            {
+                Ok(None)
+            }
+            other => other,
         }
-        for (part, codec, implied) in &mut self.codecs {
-            let headers = draft
-                .headers
-                .iter()
-                .map(|(name, value)| (name.as_slice(), value.as_deref()));
+    }
+
+    /// The codec for a part that was decoded, if it is not the chosen one.
+    async fn codec_for(&self, part: Part, with: &DecodedWith) -> Result<Option<Codec>, Failure> {
+        let chosen = part.of(&self.chosen[0], &self.chosen[1]).as_ref();
+        let origin =
+            Origin::parse(&with.label).filter(|_| !chosen.is_some_and(|it| it.has_message));
+        let Some(origin) = origin else {
+            return Ok(None);
+        };
+        let mut own = None;
+        if part.of(self.unnamed[0], self.unnamed[1]) && (chosen.is_some() || !with.needs_subject) {
+            own = self.own_version(part, origin.id, chosen.is_some()).await?;
+        }
+        let own = own.filter(|it| it.schema.format() == origin.format);
+        let Some(version) = own.or_else(|| chosen.map(|it| it.version.clone())) else {
+            return Ok(None);
+        };
+        let mut codec = codec(&self.client, version).await?;
+        if let Some(name) = origin.message.filter(|_| codec.format() == origin.format) {
+            let failure = Failure::new(format!("cannot encode record {}", self.records));
+            codec.select_message(&name).map_err(|it| failure.why(it))?;
+        }
+        Ok(Some(codec))
+    }
+
+    /// Encodes the next record. Null stays null.
+    pub(crate) async fn encode(&mut self, draft: &mut Draft) -> Result<(), Failure> {
+        self.records += 1;
+        let is_named = |at: usize| self.chosen[at].is_some() && !self.unnamed[at];
+        let copies_bytes = draft.is_copy && !is_named(0) && !is_named(1);
+        for (at, part) in PARTS.into_iter().enumerate() {
+            let origin = draft.schemas[at].take().map(|it| (part, it));
+            if let Some(key) = origin
+                .as_ref()
+                .filter(|it| !self.of_origins.contains_key(it))
+            {
+                let codec = Box::pin(self.codec_for(part, &key.1)).await?;
+                if self.of_origins.len() >= CODECS_MAX {
+                    self.of_origins.clear();
+                }
+                self.of_origins.insert(key.clone(), codec);
+            }
+            let own = origin.as_ref().and_then(|it| self.of_origins[it].as_ref());
+            let Some(codec) = own.or_else(|| self.chosen[at].as_ref().map(|it| &it.codec)) else {
+                continue;
+            };
+            let headers = draft.headers.iter();
+            let headers = headers.map(|(name, value)| (name.as_slice(), value.as_deref()));
             let data = part.of(&draft.key, &draft.value).as_deref();
-            if implied.is_some() && data.is_none_or(|it| part.split(it, headers).is_ok()) {
+            let has_id = data.is_none_or(|it| part.split(it, headers).is_ok());
+            if origin.is_none() && self.unnamed[at] && (copies_bytes || has_id) {
                 continue;
             }
             // Deserializers prefer the header, which a copied record may bring along.
             draft.headers.retain(|(name, _)| name != part.header());
-            let [of_key, of_value] = &draft.messages;
-            let message = part.of(of_key, of_value).as_deref();
-            let message = message.filter(|_| !self.with_message.contains(part));
             let data = part.of(&mut draft.key, &mut draft.value);
-            *data = data
-                .as_deref()
-                .map(|it| match message {
-                    Some(name) => encode_as(codec, name, it),
-                    None => codec.encode(it),
-                })
-                .transpose()
-                .map_err(|reason| {
-                    let (number, part, id) = (self.records, part.name(), codec.id());
-                    let message = format!("record {number}: the {part} does not match schema {id}");
-                    let failure = Failure::new(message).why(reason);
-                    match implied {
-                        Some(subject) => failure.fix(format!(
-                            "write the {part} as JSON that fits `thalweg schema get {subject}`; --{part}-schema none \
-                             stores it as it is, but jobs and deserializers then fail on it"
-                        )),
-                        None => failure,
-                    }
-                })?;
+            let encoded = data.as_deref().map(|it| codec.encode(it)).transpose();
+            *data = encoded.map_err(|reason| {
+                let (number, subject) = (self.records, part.subject(&self.topic));
+                let (part, id) = (part.name(), codec.id());
+                let message = format!("record {number}: the {part} does not match schema {id}");
+                let failure = Failure::new(message).why(reason);
+                if !self.unnamed[at] {
+                    return failure;
+                }
+                failure.fix(format!(
+                    "write the {part} as JSON that fits `thalweg schema get {subject}`; --{part}-schema none \
+                     stores it as it is, but jobs and deserializers then fail on it"
+                ))
+            })?;
         }
         Ok(())
     }
@@ -258,10 +331,9 @@ impl Decoder {
             let decoded = match part.split(data, record.headers.map(|it| (it.key, it.value))) {
                 Ok(framed) => {
                     let codec = self.codec((framed.schema, part.subject(topic))).await?;
-                    let decoded = codec
-                        .as_ref()
-                        .map_err(String::clone)
-                        .and_then(|it| it.decode(&framed));
+                    let decoded = codec.as_ref().map_err(String::clone).and_then(|it| {
+                        Ok((it.decode(&framed)?, Origin::of(it, &framed).to_string()))
+                    });
                     decoded.map_err(|reason| format!("schema {}: {reason}", framed.schema))
                 }
                 Err(reason) => Err(reason),

@@ -132,8 +132,9 @@ enum Decoded {
     Value,
 }
 
-/// A record's decoded key and value, each `None` if unchanged; or the reason why decoding failed.
-pub(crate) type Plain = Result<[Option<Vec<u8>>; 2], String>;
+/// A record's decoded key and value with the names of their schemas, each `None` if unchanged; or the
+/// reason why decoding failed.
+pub(crate) type Plain = Result<[Option<(Vec<u8>, String)>; 2], String>;
 
 /// The schema of keys or of values.
 #[derive(Clone, Copy, Debug)]
@@ -144,8 +145,6 @@ pub(crate) type Plain = Result<[Option<Vec<u8>>; 2], String>;
 struct Wanted<'a> {
     schema: &'a str,
     message: Option<&'a str>,
-    /// Whether no option names it. Data that has a schema id then stays as it is.
-    is_implied: bool,
 }
 
 impl EncodeArgs {
@@ -160,7 +159,6 @@ impl EncodeArgs {
             Some(Wanted {
                 schema: schema.filter(|it| *it != "none")?,
                 message: message.as_deref(),
-                is_implied,
             })
         })
     }
@@ -215,19 +213,27 @@ impl EncodeArgs {
         found
     }
 
+    /// The encoder for the schemas that the options name, if they name any.
+    pub(crate) async fn load_named(
+        &self,
+        settings: &RegistrySettings,
+        topic: &str,
+    ) -> Result<Option<Encoder>, Failure> {
+        if self.wanted([false; 2]).iter().all(Option::is_none) {
+            return Ok(None);
+        }
+        self.load(settings, topic, [false; 2]).await.map(Some)
+    }
+
     pub(crate) async fn load(
         &self,
         settings: &RegistrySettings,
         topic: &str,
         implied: [bool; 2],
-    ) -> Result<Option<Encoder>, Failure> {
-        let wanted = self.wanted(implied);
-        if wanted.iter().all(Option::is_none) {
-            return Ok(None);
-        }
-        Box::pin(Encoder::load(self.access(settings)?, topic, wanted))
-            .await
-            .map(Some)
+    ) -> Result<Encoder, Failure> {
+        let unnamed = [&self.key_schema, &self.value_schema].map(Option::is_none);
+        let (access, wanted) = (self.access(settings)?, self.wanted(implied));
+        Box::pin(Encoder::load(access, topic, wanted, unnamed)).await
     }
 }
 

@@ -25,11 +25,12 @@ impl Encoder {
         _: RegistryAccess,
         _: &str,
         _: [Option<Wanted<'_>>; 2],
+        _: [bool; 2],
     ) -> Ready<Result<Self, Failure>> {
         ready(Err(missing()))
     }
 
-    pub(crate) fn encode(&mut self, _: &mut Draft) -> Result<(), Failure> {
+    pub(crate) fn encode(&mut self, _: &mut Draft) -> Ready<Result<(), Failure>> {
         match *self {}
     }
 }

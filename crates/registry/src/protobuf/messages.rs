@@ -96,7 +96,13 @@ fn check_required(message: &DynamicMessage) -> Checked {
         ));
     }
 
-    let values = message.fields().flat_map(|(_, value)| {
+    inner_messages(message).try_for_each(check_required)
+}
+
+fn inner_messages(message: &DynamicMessage) -> impl Iterator<Item = &DynamicMessage> {
+    let extensions = message.extensions().map(|(_, value)| value);
+    let fields = message.fields().map(|(_, value)| value);
+    let values = fields.chain(extensions).flat_map(|value| {
         let mapped = value.as_map().into_iter().flat_map(|it| it.values());
         value
             .as_list()
@@ -105,9 +111,27 @@ fn check_required(message: &DynamicMessage) -> Checked {
             .chain(mapped)
             .chain([value])
     });
-    values
-        .filter_map(|it| it.as_message())
-        .try_for_each(check_required)
+    values.filter_map(|it| it.as_message())
+}
+
+fn has_unknown_fields(message: &DynamicMessage, depth: usize) -> bool {
+    let descriptor = message.descriptor();
+    let packed = || {
+        let (url, bytes) = (
+            message.get_field_by_number(1)?,
+            message.get_field_by_number(2)?,
+        );
+        let name = url.as_str()?.rsplit('/').next()?;
+        let inner = descriptor.parent_pool().get_message_by_name(name)?;
+        DynamicMessage::decode(inner, &bytes.as_bytes()?[..]).ok()
+    };
+    let packed = (descriptor.full_name() == "google.protobuf.Any")
+        .then(packed)
+        .flatten();
+    depth > NESTING_MAX
+        || message.unknown_fields().next().is_some()
+        || inner_messages(message).any(|it| has_unknown_fields(it, depth + 1))
+        || packed.is_some_and(|it| has_unknown_fields(&it, depth + 1))
 }
 
 /// Writes the names of fields without their marks, and limits the depth: each `Any` starts the
@@ -207,6 +231,12 @@ impl Protobuf {
     pub(crate) fn other_message(&self, mut input: &[u8]) -> Option<String> {
         let message = self.message_of(&mut input).ok()?;
         (self.file.messages().next()? != message).then(|| message.full_name().to_owned())
+    }
+
+    pub(crate) fn has_unknown_fields(&self, mut input: &[u8]) -> bool {
+        let descriptor = self.message_of(&mut input).ok();
+        let message = descriptor.and_then(|it| DynamicMessage::decode(it, input).ok());
+        message.is_some_and(|it| has_unknown_fields(&it, 0))
     }
 
     /// Encodes the same message as `original` holds, after the same indexes.

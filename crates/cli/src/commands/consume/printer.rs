@@ -22,6 +22,8 @@ pub(super) struct Printer {
     escapes_formulas: bool,
     shows_topics: bool,
     decoder: Option<Decoder>,
+    /// The schemas with which the current record's key and value were decoded.
+    schemas: [Option<String>; 2],
     undecodable: u64,
     transform: Option<Transform>,
     /// Records that the SmartModule rejected.
@@ -49,6 +51,7 @@ impl Printer {
             escapes_formulas: false,
             shows_topics: false,
             decoder: None,
+            schemas: [None, None],
             undecodable: 0,
             transform: None,
             rejected: 0,
@@ -170,7 +173,12 @@ impl Printer {
                 break;
             };
             match decoder.decode(&partition.topic, record).await? {
-                Ok([key, value]) => {
+                Ok(parts) => {
+                    let [(key, of_key), (value, of_value)] = parts.map(Option::unzip);
+                    // The result of a transform need not fit the schema.
+                    if self.transform.is_none() {
+                        self.schemas = [of_key, of_value];
+                    }
                     let (key, value) = (
                         key.as_deref().or(record.key),
                         value.as_deref().or(record.value),
@@ -277,7 +285,10 @@ impl Printer {
         match (&self.pattern, self.record_format) {
             (Some(pattern), _) => pattern.print(origin, record, &mut self.line),
             (None, RecordFormat::Json) => {
-                return Ok(out.json_line(&JsonRecord::of(origin, record))?);
+                let mut line = JsonRecord::of(origin, record);
+                [line.key_schema, line.value_schema] =
+                    self.schemas.each_ref().map(Option::as_deref);
+                return Ok(out.json_line(&line)?);
             }
             (None, format @ (RecordFormat::Rpk | RecordFormat::RpkLine)) => {
                 let shown = RpkRecord::of(origin, record);

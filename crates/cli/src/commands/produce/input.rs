@@ -124,7 +124,7 @@ impl Input {
             }
             let read = self.read_round().await;
             let mut round = Vec::new();
-            if let Err(failure) = self.prepare(read, &mut round) {
+            if let Err(failure) = self.prepare(read, &mut round).await {
                 (self.ended, self.deferred_failure) = (true, Some(failure));
             }
             if !round.is_empty() {
@@ -134,7 +134,7 @@ impl Input {
     }
 
     /// Transforms and encodes records, up to the first that fails.
-    fn prepare(&mut self, read: Vec<Draft>, round: &mut Vec<Draft>) -> Result<(), Failure> {
+    async fn prepare(&mut self, read: Vec<Draft>, round: &mut Vec<Draft>) -> Result<(), Failure> {
         let transformed = match &mut self.transform {
             Some(transform) => transform.apply(&read, round),
             None => {
@@ -144,7 +144,7 @@ impl Input {
         };
         if let Some(encoder) = &mut self.encoder {
             for mut draft in std::mem::take(round) {
-                encoder.encode(&mut draft)?;
+                encoder.encode(&mut draft).await?;
                 round.push(draft);
             }
         }
@@ -240,7 +240,7 @@ mod tests {
             headers: vec![(b"h".to_vec(), None)],
             timestamp: None,
             is_copy: false,
-            messages: [None, None],
+            schemas: [None, None],
         });
         assert_eq!(own.key.as_deref(), Some(&b"own"[..]));
         assert_eq!(own.headers.len(), 2);

@@ -37,7 +37,7 @@ const UNUSABLE_SCHEMA: &str = "make the topic's schemas and their references rea
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Every line of standard input becomes a record, byte for byte; --json and --csv parse JSON and CSV.
-If the topic has schemas, keys and values are JSON and are encoded with them, unless a consumer has printed them.
+If the topic has schemas, keys and values are JSON and are encoded with them, unless a consumer has printed them undecoded.
 Without --partition, records with a key are partitioned as by the Java client; the others are spread over all partitions.
 
 Examples:
@@ -165,7 +165,7 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
     args.input.check()?;
     let mut encoder = args
         .schemas
-        .load(&session.registry, &args.topic, [false; 2])
+        .load_named(&session.registry, &args.topic)
         .await?;
     let chain = args.transform.load(&session.client).await?;
     let transform = chain.map(Transform::new).transpose()?;
@@ -191,9 +191,12 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
     let implied = args.schemas.implied(registry, &args.topic, out).await;
     let mut unusable = None;
     // The real rpk encodes only what it is told to.
-    if cfg!(feature = "schemas") && args.output != Report::Rpk && implied.contains(&true) {
+    if cfg!(feature = "schemas")
+        && args.output != Report::Rpk
+        && (implied.contains(&true) || encoder.is_none())
+    {
         match args.schemas.load(registry, &args.topic, implied).await {
-            Ok(loaded) => encoder = loaded,
+            Ok(loaded) => encoder = Some(loaded),
             Err(failure) => unusable = Some(failure.fix(UNUSABLE_SCHEMA)),
         }
     }

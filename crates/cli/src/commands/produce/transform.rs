@@ -64,7 +64,7 @@ impl Transform {
                 headers: draft.headers.clone(),
                 timestamp: draft.timestamp,
                 is_copy: draft.is_copy,
-                messages: draft.messages.clone(),
+                schemas: draft.schemas.clone(),
             }
         }));
         refused.map_or(Ok(()), |refused| {

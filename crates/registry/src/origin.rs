@@ -3,19 +3,35 @@
 
 use std::fmt;
 
+use crate::codec::Codec;
+use crate::wire::Framed;
+
 /// The `schemaType` and the name of each format.
 const FORMATS: [(&str, &str); 3] = [("AVRO", "Avro"), ("PROTOBUF", "Protobuf"), ("JSON", "JSON")];
 
+/// The schema and the message of a key or a value that was decoded.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Origin {
+pub struct Origin {
     /// Its `schemaType`.
-    pub(super) format: &'static str,
-    pub(super) message: Option<String>,
-    pub(super) id: i32,
+    pub format: &'static str,
+    /// The Protobuf message, unless it is the first.
+    pub message: Option<String>,
+    /// The schema's id.
+    pub id: i32,
 }
 
 impl Origin {
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    /// The origin of what a codec decodes.
+    pub fn of(codec: &Codec, framed: &Framed<'_>) -> Self {
+        Self {
+            format: codec.format(),
+            message: codec.other_message(framed),
+            id: codec.id(),
+        }
+    }
+
+    /// Reads the text of an origin.
+    pub fn parse(text: &str) -> Option<Self> {
         let (name, rest) = text.split_once(' ')?;
         let (message, id) = rest.split_once(' ').unzip();
         Some(Self {
