@@ -27,7 +27,7 @@ pub(crate) enum ReadError {
     )]
     Rejected { offset: i64, reason: String },
     #[error(
-        "{owner} has set the view, and may not read its source '{topic}'. Allow that, or have a principal who may read it set view.transforms again"
+        "{owner} has set the view, and may not read its source '{topic}'. Remove each DENY that covers it and allow READ, or have a principal who may read it set view.transforms again"
     )]
     Revoked { owner: String, topic: String },
     #[error("the thread that reads the records failed")]

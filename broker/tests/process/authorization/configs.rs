@@ -4,8 +4,9 @@ use thalweg_metadata::config::topic_keys;
 use thalweg_model::acl::Operation::{self, All, AlterConfigs, Create, Describe, Read, Write};
 use thalweg_model::acl::ResourceType;
 use thalweg_model::{ErrorCode, METRICS_TOPIC};
+use thalweg_wire::messages::create_acls_request::AclCreation;
 use thalweg_wire::messages::{
-    AlterConfigsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest,
+    AlterConfigsRequest, CreateAclsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest,
     StreamsGroupHeartbeatRequest, alter_configs_request as legacy,
     incremental_alter_configs_request as incremental, streams_group_heartbeat_request as streams,
 };
@@ -399,6 +400,25 @@ fn a_view_serves_while_the_principal_who_set_it_may_read_its_source() {
     let code = |user| {
         node.connect(user).fetch("view", 0, 0).unwrap().responses[0].partitions[0].error_code
     };
+    assert_eq!(code("alice"), 0);
+
+    // A DENY wins over every ALLOW, so the remedy begins with it.
+    let deny = AclCreation {
+        resource_type: ResourceType::Topic.number(),
+        resource_name: "secret".into(),
+        resource_pattern_type: 3,
+        principal: "User:alice".into(),
+        host: "*".into(),
+        operation: Read.number(),
+        permission_type: 2,
+    };
+    let creations = vec![deny];
+    let denied = node.call("admin", &CreateAclsRequest { creations }, 3);
+    assert_eq!(denied.results[0].error_code, 0);
+    assert!(eventually(|| code("alice") == DENIED));
+    let remedy = "Remove each DENY that covers it and allow READ";
+    assert!(eventually(|| node.broker.log().contains(remedy)));
+    node.grant("alice", &[topic(All, "view"), topic(Read, "secret")]);
     assert_eq!(code("alice"), 0);
 
     node.grant("alice", &[topic(All, "view")]);
