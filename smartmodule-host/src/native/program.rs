@@ -7,10 +7,6 @@ use crate::schemas::{Path, Segment};
 
 /// What a program does with a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(
-    not(feature = "jq"),
-    expect(dead_code, reason = "a jolt spec only removes fields")
-)]
 pub(super) enum Use {
     Reads,
     /// It removes or replaces the value.
