@@ -134,7 +134,7 @@ fn the_replication_factor_of_one_topic_is_raised_and_lowered() {
         ("2", Some("add --set min.insync.replicas=2"), 9),
         ("2 --set min.insync.replicas=2", None, 6),
     ] {
-        let line = format!("topic alter one --replicas {options}");
+        let line = format!("topic alter one --replicas {options} --yes");
         match refusal {
             Some(text) => assert_cli_fails(node, &line, text),
             None => drop(cli(node, &line)),

@@ -121,7 +121,7 @@ fn a_view_skips_a_record_only_for_a_limit_that_every_read_reaches() {
     let changed = format!("view.transforms={}", at_two("20"));
     run_ok(
         &broker,
-        &["topic", "alter", "grows", "--set", &changed],
+        &["topic", "alter", "grows", "--set", &changed, "--yes"],
         b"",
     );
     assert_eq!(consume(&broker, "grows"), "1\n20\n3\n");

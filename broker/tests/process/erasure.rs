@@ -30,8 +30,8 @@ fn no_file_keeps_a_record_that_was_deleted_compacted_or_expired() {
     for line in [
         "topic delete deleted --yes",
         "topic delete-records emptied --all --yes",
-        "config set topic expired retention.ms=1",
-        "config set topic compacted cleanup.policy=compact max.compaction.lag.ms=1",
+        "config set topic expired retention.ms=1 --yes",
+        "config set topic compacted cleanup.policy=compact max.compaction.lag.ms=1 --yes",
     ] {
         run(&broker, line, "");
     }

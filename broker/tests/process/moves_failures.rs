@@ -102,7 +102,10 @@ fn drained_and_removed_node_rejoins_with_an_empty_disk() {
         "{refused}"
     );
 
-    let drained = cluster_command(&cluster, &["drain", &leaving_id, "--fewer-replicas"]);
+    let drained = cluster_command(
+        &cluster,
+        &["drain", &leaving_id, "--fewer-replicas", "--yes"],
+    );
     assert!(drained.contains("1 partition reassigned"), "{drained}");
     assert!(
         !partition(&cluster)

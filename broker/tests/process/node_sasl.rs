@@ -200,7 +200,7 @@ fn nodes_with_their_own_scram_users_form_a_cluster_after_format() {
     assert_replicates(&mut cluster);
 
     // The file still has this user, and the cluster does not.
-    run_ok(first(&cluster), &["user", "remove", "node4"], b"");
+    run_ok(first(&cluster), &["user", "remove", "node4", "--yes"], b"");
     for node in cluster.running.iter().flatten() {
         assert!(eventually(
             || !run_ok(node, &["user", "list"], b"").contains("node4")
@@ -248,7 +248,7 @@ fn add_scram_creates_the_first_users_once() {
     let settings = ["sasl.enabled.mechanisms=SCRAM-SHA-256"];
     let (broker, address) = start(&data, "SASL_PLAINTEXT", &settings);
     assert!(authenticates(&broker, &address));
-    run_ok(&broker, &["user", "remove", "admin"], b"");
+    run_ok(&broker, &["user", "remove", "admin", "--yes"], b"");
     drop(broker);
     let (broker, address) = start(&data, "SASL_PLAINTEXT", &settings);
     assert!(!authenticates(&broker, &address));

@@ -113,7 +113,7 @@ fn sasl_ssl_users_produce_and_consume_across_a_restart() {
         let consume: Vec<_> = consume.iter().map(String::as_str).collect();
         assert!(run_ok(&broker, &consume, b"") == lines, "{credentials}");
     }
-    run_ok(&broker, &["user", "remove", "alice"], b"");
+    run_ok(&broker, &["user", "remove", "alice", "--yes"], b"");
     let list = client(&address, alice, &["topic", "list"]);
     let list: Vec<_> = list.iter().map(String::as_str).collect();
     run_failing(&broker, &list);

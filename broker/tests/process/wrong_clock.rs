@@ -62,7 +62,10 @@ impl Fixture {
             create_on(&fixture.cluster, topic, nodes);
         }
         create_on(&fixture.cluster, "brief", &[3]);
-        cli(fixture.node(), "config set topic brief retention.ms=500");
+        cli(
+            fixture.node(),
+            "config set topic brief retention.ms=500 --yes",
+        );
         fixture
     }
 
@@ -199,7 +202,7 @@ fn only_the_clocks_of_a_majority_expire_tombstones_and_tiered_segments() {
     ] {
         cli(
             node,
-            &format!("config set topic {topic} internal.segment.bytes=1024 {settings}"),
+            &format!("config set topic {topic} internal.segment.bytes=1024 {settings} --yes"),
         );
     }
     let count = |topic, text| {

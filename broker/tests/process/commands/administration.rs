@@ -194,14 +194,17 @@ fn quotas_are_set_listed_and_deleted_by_entity() {
         json!([{"entity": [{"type": "client-id", "name": null}], "key": "consumer_byte_rate", "value": 4e6}])
     );
 
-    cli(&broker, "quota delete --user alice consumer_byte_rate");
+    cli(
+        &broker,
+        "quota delete --user alice consumer_byte_rate --yes",
+    );
     let combined = "user=alice,client-id=app\tproducer_byte_rate\t3000\n";
     assert_eq!(
         cli(&broker, "quota list --user alice"),
         format!("user=alice\tproducer_byte_rate\t1048576\n{combined}")
     );
 
-    cli(&broker, "quota delete --user alice");
+    cli(&broker, "quota delete --user alice --yes");
     assert_cli_fails(
         &broker,
         "quota delete --default-user",

@@ -43,7 +43,7 @@ fn names_are_escaped_in_listings_errors_and_logs() {
 
     for args in [
         &["topic", "create", NAME][..],
-        &["user", "remove", NAME],
+        &["user", "remove", NAME, "--yes"],
         &["topic", NAME],
     ] {
         let stderr = run(&broker, args, b"").stderr;

@@ -170,7 +170,7 @@ fn kafka_style_options_work() {
     assert_eq!(cli(&broker, consume), "k\tv\n");
     cli(&broker, "user create ann -p secret");
     assert!(cli(&broker, "user list").contains("ann"));
-    cli(&broker, "user delete ann");
+    cli(&broker, "user delete ann --yes");
     assert_eq!(cli(&broker, "user list"), "");
 }
 

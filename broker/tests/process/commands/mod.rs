@@ -2,6 +2,7 @@
 
 mod administration;
 mod apply;
+mod confirmations;
 mod consuming;
 mod emulated_tools;
 mod escaping;

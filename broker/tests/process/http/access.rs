@@ -150,7 +150,7 @@ fn the_users_of_the_kafka_listeners_sign_in() {
     assert_eq!(call(&["-b", &ended, "-X", "DELETE"]).status, 204);
     assert_eq!(call(&["-b", &ended]).status, 401);
     assert_eq!(call(&["-b", &kept]).status, 200);
-    cli(&broker, "user remove alice");
+    cli(&broker, "user remove alice --yes");
     assert!(eventually(|| call(&["-b", &kept]).status == 401));
 }
 

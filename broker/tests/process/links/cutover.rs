@@ -94,7 +94,7 @@ fn offsets_groups_and_transactions_move_and_come_back() {
         ),
         (0, 0, 0)
     );
-    assert!(cli_error(&mirror, "link delete l").contains("are not promoted"));
+    assert!(cli_error(&mirror, "link delete l --yes").contains("are not promoted"));
     let unsafe_cutover = cli_error(&mirror, "link promote l");
     assert!(
         unsafe_cutover.contains("1 open transactions") && !unsafe_cutover.contains("--force"),
@@ -140,7 +140,7 @@ fn offsets_groups_and_transactions_move_and_come_back() {
     assert_eq!(committed(&source, "g").unwrap().0, 9);
     produce(&source, "t", "late=1\n");
     assert!(cli_error(&mirror, "link rollback l").contains("has changed at the source"));
-    cli(&mirror, "link delete l");
+    cli(&mirror, "link delete l --yes");
     let kept = [
         "0@11:=11",
         "0@1:b=1",
@@ -204,7 +204,7 @@ fn a_compacted_topic_keeps_its_gaps_and_follows_the_source() {
     commit(&source, "g", "t", 5);
     cli(&source, "topic create new skipped");
     cli(&source, "topic add-partitions t --to 2 --yes");
-    cli(&source, "topic alter t --set retention.bytes=12345");
+    cli(&source, "topic alter t --set retention.bytes=12345 --yes");
     refresh_link(&mirror);
     await_drained(&mirror, "new");
     await_topic(&mirror, "t", |topic| {

@@ -197,7 +197,7 @@ fn a_topic_that_was_written_in_both_clusters_can_be_merged() {
     );
     assert_eq!(cli(&source, "consume t -g g -n 2"), "1\n2\n");
     assert_has(
-        &notices(&mirror, "link delete l"),
+        &notices(&mirror, "link delete l --yes"),
         &["partition 0 from offset 1"],
     );
 }

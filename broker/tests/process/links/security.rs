@@ -80,7 +80,10 @@ fn acls_and_quotas_follow_and_missing_rights_stop_one_topic() {
     cli(&source, "acl allow link read --topic closed");
     cli(&source, "acl deny * write --topic open");
     cli(&source, "acl remove --user alice --yes");
-    cli(&source, "quota delete --user alice producer_byte_rate");
+    cli(
+        &source,
+        "quota delete --user alice producer_byte_rate --yes",
+    );
 
     // The node resolves placeholders, but only in its own file.
     let secrets = file.display();
@@ -249,7 +252,10 @@ fn a_promoted_topic_masks_as_its_source_did() {
     }
     cli(&source, &format!("topic alter late --set {mask}"));
     crate::chains::store(&mut source.connect(), "eu", "filter.wasm.gz");
-    cli(&source, "topic alter module --set produce.transforms=eu");
+    cli(
+        &source,
+        "topic alter module --set produce.transforms=eu --yes",
+    );
     let error = cli_error(&mirror, "link promote l");
     assert!(
         error.contains("'module' lacks the source's produce.transforms"),

@@ -472,7 +472,7 @@ fn deletion_and_retention_free_space_when_all_disks_are_full() {
 
     let remedies = [
         "topic delete deleted --yes",
-        "topic alter expired --set retention.ms=1",
+        "topic alter expired --set retention.ms=1 --yes",
     ];
     for remedy in remedies {
         write(&nodes.cluster, &[0, 1, 2], &["t"], &mut nodes.acknowledged);

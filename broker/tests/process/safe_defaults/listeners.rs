@@ -70,7 +70,7 @@ fn no_listener_serves_an_anonymous_or_a_removed_user() {
     ok_as(
         node,
         &login("SASL_PLAINTEXT", "admin"),
-        "user remove ann",
+        "user remove ann --yes",
         "",
     );
     for user in [None, Some("ann")] {
@@ -103,7 +103,7 @@ fn removing_a_user_closes_the_connection_of_a_waiting_consumer() {
     ok_as(node, &admin, "produce cards", "two\n");
     assert_eq!(lines.next().unwrap(), "two");
 
-    ok_as(node, &admin, "user remove ann", "");
+    ok_as(node, &admin, "user remove ann --yes", "");
     ok_as(node, &admin, "produce cards", "secret\n");
     assert_eq!(lines.next(), None);
     assert!(!consumer.wait().unwrap().success());

@@ -41,6 +41,9 @@ enum Action {
         /// Configs and their values
         #[arg(required = true, value_name = "KEY=VALUE", value_parser = key_value)]
         values: Vec<(String, String)>,
+        /// Do not ask before a change that removes a transform's step, or lets records be deleted
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Reset configs to their defaults
     Delete {
@@ -51,6 +54,9 @@ enum Action {
         /// Config names
         #[arg(required = true)]
         keys: Vec<String>,
+        /// Do not ask before a change that removes a transform's step, or lets records be deleted
+        #[arg(short, long)]
+        yes: bool,
     },
 }
 
@@ -70,16 +76,26 @@ pub(crate) async fn execute(session: &mut Session, args: ConfigArgs) -> Result<(
             keys,
             own,
         } => get(session, kind, &name, &keys, own).await,
-        Action::Set { kind, name, values } => {
+        Action::Set {
+            kind,
+            name,
+            values,
+            yes,
+        } => {
             let values = values.into_iter().map(|(key, value)| (key, Some(value)));
             let values: Vec<_> = values.collect();
-            settings::change(session, kind, &name, &values).await?;
+            settings::change(session, kind, &name, &values, yes).await?;
             session.out.notice(format!("configs set: {}", values.len()));
             Ok(())
         }
-        Action::Delete { kind, name, keys } => {
+        Action::Delete {
+            kind,
+            name,
+            keys,
+            yes,
+        } => {
             let values: Vec<_> = keys.into_iter().map(|key| (key, None)).collect();
-            settings::change(session, kind, &name, &values).await?;
+            settings::change(session, kind, &name, &values, yes).await?;
             session
                 .out
                 .notice(format!("configs reset to their defaults: {}", values.len()));

@@ -7,6 +7,7 @@ mod chain;
 pub(crate) mod checks;
 pub(crate) mod cluster;
 mod config;
+mod consequences;
 pub(crate) mod consume;
 mod edge;
 pub(crate) mod group;

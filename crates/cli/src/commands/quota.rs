@@ -54,6 +54,9 @@ enum Action {
         entity: EntityArgs,
         /// Quota keys [default: all]
         keys: Vec<String>,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
     },
 }
 
@@ -201,7 +204,7 @@ pub(crate) async fn execute(session: &mut Session, args: QuotaArgs) -> Result<()
             .await?;
             out.notice(format!("quotas of {} updated", label(&entity)));
         }
-        Action::Delete { entity, keys } => {
+        Action::Delete { entity, keys, yes } => {
             let entity = entity.required()?;
             let name = label(&entity);
             let mut quotas = describe(client, &entity, true).await?;
@@ -214,6 +217,8 @@ pub(crate) async fn execute(session: &mut Session, args: QuotaArgs) -> Result<()
                     .fix("list the quotas with `thalweg quota list`"));
             }
             quotas.retain(|quota| keys.is_empty() || keys.contains(&quota.key));
+            let keys = Vec::from_iter(quotas.iter().map(|it| it.key.as_str())).join(", ");
+            out.confirm(yes, &format!("Delete the quotas {keys} of {name}?"))?;
             let remove = |quota: &Quota| OpData {
                 key: (&quota.key).into(),
                 value: 0.0,

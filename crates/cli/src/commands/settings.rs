@@ -13,7 +13,7 @@ use thalweg_wire::messages::incremental_alter_configs_request::{
 use thalweg_wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use thalweg_wire::{ApiKey, Str};
 
-use super::quantity;
+use super::{consequences, quantity};
 use crate::client::{Client, ClientError, check_text};
 use crate::failure::Failure;
 use crate::output::{Output, Row};
@@ -59,6 +59,9 @@ pub(crate) struct Setting {
     source: &'static str,
     read_only: bool,
     sensitive: bool,
+    /// The source, the name and the value of each place that sets it, the one that applies first.
+    #[serde(skip)]
+    synonyms: Vec<(&'static str, String, String)>,
 }
 
 impl Setting {
@@ -68,7 +71,11 @@ impl Setting {
     }
 
     fn new(described: DescribeConfigsResourceResult) -> Self {
+        let synonyms = described.synonyms.into_iter();
+        let synonyms = synonyms
+            .filter_map(|it| Some((source_name(it.source), it.name.into(), it.value?.into())));
         Self {
+            synonyms: synonyms.collect(),
             name: described.name.into(),
             value: described.value.map(String::from),
             source: source_name(described.config_source),
@@ -88,6 +95,29 @@ impl Setting {
     /// The value, or `None` if it is sensitive or unset.
     pub(crate) fn value(&self) -> Option<&str> {
         self.value.as_deref()
+    }
+
+    /// The value in this config's unit, or the one that applies once that of a source is removed.
+    pub(super) fn effective(&self, without: Option<&str>) -> Option<String> {
+        if let Some(value) = self.value.as_ref().filter(|_| without != Some(self.source)) {
+            return Some(value.clone());
+        }
+        let (_, name, value) = self
+            .synonyms
+            .iter()
+            .find(|(source, ..)| without != Some(*source))?;
+        let unit_ms: i64 = match name.rsplit('.').next() {
+            Some("hours") => 3_600_000,
+            Some("minutes") => 60_000,
+            _ => return Some(value.clone()),
+        };
+        Some(
+            value
+                .parse::<i64>()
+                .ok()?
+                .saturating_mul(unit_ms)
+                .to_string(),
+        )
     }
 
     pub(crate) fn source(&self) -> &'static str {
@@ -147,6 +177,7 @@ pub(crate) async fn read(
             resource_name: name.into(),
             configuration_keys: (!keys.is_empty()).then(|| keys.iter().map(Str::from).collect()),
         }],
+        include_synonyms: true,
         ..DescribeConfigsRequest::default()
     };
     let response = match (kind, name.parse()) {
@@ -290,17 +321,35 @@ fn in_unit(out: &mut Output, key: &str, value: &str) -> String {
     }
 }
 
-/// Alters configs. A value of `None` resets a config to its default.
+/// Alters configs. A value of `None` resets a config to its default. A change that can expose or
+/// delete records has to be confirmed.
 pub(crate) async fn change(
     session: &mut Session,
     kind: Kind,
     name: &str,
     changes: &[(String, Option<String>)],
+    yes: bool,
 ) -> Result<(), Failure> {
+    if !yes {
+        let harms = Box::pin(consequences::of_changes(
+            &session.client,
+            kind,
+            name,
+            changes,
+        ))
+        .await?;
+        if !harms.is_empty() {
+            // Nobody should confirm what is then refused.
+            Box::pin(alter(session, kind, name, changes, true)).await?;
+            session
+                .out
+                .confirm(false, &format!("{} Continue?", harms.join(" ")))?;
+        }
+    }
     alter(session, kind, name, changes, false).await
 }
 
-/// As [`change`], or only validates the changes.
+/// As [`change`] without a question, or only validates the changes.
 pub(super) async fn alter(
     session: &mut Session,
     kind: Kind,

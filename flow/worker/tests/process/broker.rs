@@ -159,10 +159,20 @@ impl Broker {
 
     /// Runs a command of `thalweg`, and returns its output. Arguments are separated by spaces.
     pub(crate) fn admin(&self, arguments: &str) -> String {
+        // Without a terminal, these need it for a change that can delete something.
+        let asking = [
+            "topic alter ",
+            "config set ",
+            "user delete ",
+            "quota delete ",
+        ];
+        let asks =
+            asking.iter().any(|it| arguments.starts_with(it)) && !arguments.contains("--yes");
         Process::spawn(
             thalweg()
                 .args(["-b", &self.address])
-                .args(arguments.split(' ')),
+                .args(arguments.split(' '))
+                .args(asks.then_some("--yes")),
         )
         .succeeds()
     }

@@ -10,7 +10,7 @@ use super::acls::Acl;
 use super::file::TOPIC_REFERENCES;
 use crate::client::{Client, check_text};
 use crate::commands::quota::{self, Component};
-use crate::commands::{settings, topic, user};
+use crate::commands::{consequences, settings, topic, user};
 use crate::failure::Failure;
 use crate::output::Row;
 use crate::session::Session;
@@ -78,6 +78,19 @@ impl Step {
     pub(super) fn is_destructive(&self) -> bool {
         let removes_config = matches!(&self.change, Change::SetConfigs(_, all) if all.iter().any(|it| it.new.is_none()));
         self.line.is_none() || removes_config || matches!(self.change, Change::AddPartitions { .. })
+    }
+
+    /// A sentence for each of its configs that can expose or delete records.
+    pub(super) async fn harms(&self, client: &Client) -> Result<Vec<String>, Failure> {
+        let Change::SetConfigs(name, all) = &self.change else {
+            return Ok(Vec::new());
+        };
+        // The plan may create the topic first.
+        if client.find_topic(name).await?.is_none() {
+            return Ok(Vec::new());
+        }
+        let changes = Vec::from_iter(all.iter().map(|it| (it.key.clone(), it.new.clone())));
+        consequences::of_changes(client, settings::Kind::Topic, name, &changes).await
     }
 
     pub(super) fn row(&self) -> StepRow {

@@ -34,7 +34,7 @@ pub(crate) struct ApplyArgs {
     /// Only validate the file and show the plan
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask for confirmation; without a terminal, a plan that deletes something or adds partitions needs it
+    /// Do not ask for confirmation; without a terminal, a plan that deletes or exposes something, or adds partitions, needs it
     #[arg(short, long)]
     yes: bool,
     #[command(flatten)]
@@ -82,11 +82,17 @@ pub(crate) async fn execute(session: &mut Session, args: ApplyArgs) -> Result<()
         return Ok(());
     }
 
-    let prompt = "Make these changes?";
-    if steps.iter().any(Step::is_destructive) {
-        session.out.confirm(args.yes, prompt)?;
+    let mut sentences = Vec::new();
+    for step in steps.iter().filter(|_| !args.yes) {
+        sentences.extend(Box::pin(step.harms(&session.client)).await?);
+    }
+    let does_harm = !sentences.is_empty() || steps.iter().any(Step::is_destructive);
+    sentences.push("Make these changes?".to_owned());
+    let prompt = sentences.join(" ");
+    if does_harm {
+        session.out.confirm(args.yes, &prompt)?;
     } else {
-        session.out.ask(args.yes, prompt)?;
+        session.out.ask(args.yes, &prompt)?;
     }
     for (done, step) in steps.iter().enumerate() {
         let progress = format!("the first {done} steps are done, and the command can be repeated");

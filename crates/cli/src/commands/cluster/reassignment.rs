@@ -234,7 +234,7 @@ async fn execute(
     if is_drain && was_stalled {
         check_drainable(&target_metadata(session).await?, &remaining, request)?;
     }
-    if !confirm(session, &preview, options)? {
+    if !confirm(session, &preview, options, request.fewer_replicas)? {
         return Ok(false);
     }
 
@@ -307,6 +307,7 @@ fn confirm(
     session: &mut Session,
     preview: &Preview,
     options: &PlanOptions,
+    may_drop_replicas: bool,
 ) -> Result<bool, Failure> {
     let prompt = if preview.moves > 0 {
         session.out.rows(&preview.rows)?;
@@ -324,7 +325,13 @@ fn confirm(
     }
 
     if let Some(prompt) = prompt.filter(|_| !options.dry_run) {
-        session.out.ask(options.yes, &prompt)?;
+        if may_drop_replicas {
+            session
+                .out
+                .confirm(options.yes, &format!("{prompt} Topics may lose replicas."))?;
+        } else {
+            session.out.ask(options.yes, &prompt)?;
+        }
     }
     Ok(!options.dry_run)
 }

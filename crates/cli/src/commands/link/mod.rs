@@ -147,12 +147,17 @@ pub(crate) async fn execute(session: &mut Session, args: LinkArgs) -> Result<(),
             delete_topics,
             yes,
         } => {
+            let topics = if delete_topics {
+                " and its topics that are not promoted"
+            } else {
+                ""
+            };
             let prompt = format!(
-                "Delete link '{}' and its topics that are not promoted?",
+                "Delete link '{}'{topics}? It cannot be rolled back afterwards.",
                 link.name
             );
             Box::pin(status::warn_of_late_records(session, &link.name)).await;
-            session.out.confirm(yes || !delete_topics, &prompt)?;
+            session.out.confirm(yes, &prompt)?;
             let request = AlterLinkRequest {
                 delete_topics,
                 ..request(&link, Change::Delete)

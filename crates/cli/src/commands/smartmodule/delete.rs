@@ -4,7 +4,7 @@ use clap::Args;
 use thalweg_wire::messages::DeleteSmartModulesRequest;
 
 use crate::client::check_text;
-use crate::commands::checks::Failures;
+use crate::commands::checks::{Failures, quoted_names};
 use crate::failure::Failure;
 use crate::session::Session;
 
@@ -14,9 +14,15 @@ pub(crate) struct DeleteArgs {
     /// Names of the modules
     #[arg(required = true)]
     names: Vec<String>,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
 }
 
 pub(crate) async fn execute(session: &mut Session, args: DeleteArgs) -> Result<(), Failure> {
+    let names = quoted_names("SmartModule", &args.names);
+    let prompt = format!("Delete {names}? It cannot be undone.");
+    session.out.confirm(args.yes, &prompt)?;
     let request = DeleteSmartModulesRequest {
         names: args.names.iter().map(Into::into).collect(),
     };

@@ -28,6 +28,9 @@ pub(crate) struct AlterArgs {
     /// New replication factor; the command waits until the replicas are copied
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     replicas: Option<u16>,
+    /// Do not ask before a change that removes a transform's step, or lets records or replicas be deleted
+    #[arg(short, long)]
+    yes: bool,
 }
 
 /// Arguments of `thalweg topic add-partitions`.
@@ -49,12 +52,23 @@ pub(crate) struct AddPartitionsArgs {
 
 /// Runs `thalweg topic alter`.
 pub(crate) async fn execute(session: &mut Session, args: AlterArgs) -> Result<(), Failure> {
-    existing_topic(&session.client, &args.name).await?;
+    let topic = existing_topic(&session.client, &args.name).await?;
     let set = args.set.into_iter().map(|(key, value)| (key, Some(value)));
     let unset = args.unset.into_iter().map(|key| (key, None));
     let changes: Vec<_> = set.chain(unset).collect();
+    // It is asked first, so that a refusal leaves the configs as they are too.
+    let lowers = |count: &u16| {
+        topic
+            .partitions
+            .iter()
+            .any(|it| it.replicas.len() > usize::from(*count))
+    };
+    if let Some(count) = args.replicas.filter(lowers) {
+        let prompt = format!("Delete all but {count} of the replicas of '{}'?", args.name);
+        session.out.confirm(args.yes, &prompt)?;
+    }
     if !changes.is_empty() {
-        settings::change(session, Kind::Topic, &args.name, &changes).await?;
+        settings::change(session, Kind::Topic, &args.name, &changes, args.yes).await?;
         let count = i64::try_from(changes.len()).unwrap_or(i64::MAX);
         let count = counted(count, "config");
         session
