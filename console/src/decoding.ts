@@ -11,6 +11,8 @@ export interface Content {
   isJson?: boolean;
   /** Why it is not decoded, although it starts with a schema id. */
   error?: string;
+  /** The stored bytes in Base64, if the text lacks some of them. */
+  whole?: string;
 }
 
 export interface ShownRecord {
@@ -28,6 +30,9 @@ export function bytesOf(base64: string): Uint8Array {
 }
 
 const asHex = (bytes: Uint8Array): Content => ({ text: hex(bytes, " "), label: "hex" });
+
+/** A form that has all the bytes, for exports. */
+export const exact = (content: Content): Content => (content.whole ? asHex(bytesOf(content.whole)) : content);
 
 /** A big-endian number, as Kafka's serializers write it. Data of another length is shown in hexadecimal. */
 function numeric(label: string, length: number, read: (view: DataView) => number | bigint) {
@@ -78,9 +83,11 @@ export class Decoding {
   /** Automatically, data is decoded by its schema, or else is text, or else is shown in hexadecimal. */
   private content(stored: StoredRecord, part: "key" | "value"): Content {
     const [text, base64, json] = [stored[part], stored[`${part}_base64`], stored[`${part}_json`]];
-    if (json !== undefined) return { text: json, label: stored[`${part}_format`], isJson: true };
+    if (json !== undefined) return { text: json, label: stored[`${part}_format`], isJson: true, whole: base64 };
     const [decoder, error] = [DECODERS.get(this.chosen[part] ?? ""), stored[`${part}_error`]];
     if (!base64 && (text === null || !(decoder || text.startsWith("\0")))) return { text, error };
-    return { ...(decoder ?? asHex)(base64 ? bytesOf(base64) : new TextEncoder().encode(text ?? "")), error };
+    const content = (decoder ?? asHex)(base64 ? bytesOf(base64) : new TextEncoder().encode(text ?? ""));
+    // The decoder for text has no label, and replaces what is not UTF-8.
+    return { ...content, error, whole: content.label ? undefined : base64 };
   }
 }

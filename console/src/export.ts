@@ -1,6 +1,6 @@
 // Records and rows as JSON, XLSX and CSV files. Numbers are copied as text, so none is rounded.
 
-import type { Content, ShownRecord } from "./decoding";
+import { type Content, exact, type ShownRecord } from "./decoding";
 import { download, openSpool } from "./download";
 import { count } from "./format";
 import { csvCell, isNumberInSpreadsheet } from "./spreadsheet";
@@ -27,14 +27,14 @@ function jsonRecord(record: ShownRecord): string {
   const part = (name: string, content: Content): string =>
     `"${name}":${embedded(content)}${content.label ? `,"${name}_format":${JSON.stringify(content.label)}` : ""}`;
   const position = `"partition":${partition},"offset":${offset},"timestamp":${timestamp}`;
-  return `{${position},${part("key", record.key)},${part("value", record.value)},"headers":${headersOf(record)}}`;
+  return `{${position},${part("key", exact(record.key))},${part("value", exact(record.value))},"headers":${headersOf(record)}}`;
 }
 
 function cells(record: ShownRecord): (string | null)[] {
   const { partition, offset, timestamp } = record.stored;
   const time = new Date(Number(timestamp)).toJSON() ?? String(timestamp);
   const headers = record.headers.length > 0 ? headersOf(record) : null;
-  return [String(partition), String(offset), time, record.key.text, record.value.text, headers];
+  return [String(partition), String(offset), time, exact(record.key).text, exact(record.value).text, headers];
 }
 
 /** How items become the rows of a spreadsheet, and JSON objects. */

@@ -109,12 +109,39 @@ for (const [name, [schemaType, versions, makers]] of Object.entries(CASES)) {
       await post(`topics/${target}/records`, file);
       assert.deepEqual(await stored(target), await stored(topic), target);
     }
-    // The command line encodes with one version.
-    if (versions.length > 1) return;
     team.feed(file, "produce", `${topic}-piped`, "--json");
-    assert.equal(printed(`${topic}-piped`), printed(topic));
+    const values = async (name: string): Promise<unknown[]> =>
+      ((await stored(name)) as Record<string, unknown>[]).map(({ value, value_base64 }) => [value, value_base64]);
+    assert.deepEqual(await values(`${topic}-piped`), await values(topic));
   });
 }
+
+test("a record with a field that its schema lacks is shown decoded, and exported with that field", async () => {
+  for (const name of ["shop-newer", "shop-newer-twin"]) await post("topics", { name, partitions: 1 });
+  const schema = { schemaType: "PROTOBUF", schema: 'syntax = "proto3"; message M { string a = 1; }' };
+  const { id } = JSON.parse(await team.send("POST", "/subjects/shop-newer-value/versions", schema));
+  await post("topics/shop-newer/records", {
+    value_base64: btoa(`\0\0\0\0${String.fromCharCode(id)}\0\n\x01x\x48\x05`),
+  });
+  await open("topics/shop-newer");
+  await page.locator("summary", { hasText: '{"a":"x"}' }).click();
+  await see("fields that its schema lacks");
+  await post("topics/shop-newer-twin/records", readFileSync(await exportFrom(page, "JSON"), "utf8"));
+  assert.deepEqual(await stored("shop-newer-twin"), await stored("shop-newer"));
+});
+
+test("a chart has exact numbers, and says when it ranks only some keys", async () => {
+  await post("topics", { name: "shop-keys", partitions: 2 });
+  const records = Array.from({ length: 1200 }, (_, n) => ({
+    key: `k${n}`,
+    partition: n % 2,
+    value: '{"n":9007199254740993}',
+  }));
+  await post("topics/shop-keys/records", records);
+  await open("topics/shop-keys/chart");
+  await see("ranks only the 1,000");
+  await see("9,007,199,254,740,993");
+});
 
 test("a large record is decoded in the list, and its timestamp works in a view's filter", async () => {
   await post("topics/shop-avro/records?value_schema=topic", {

@@ -2,6 +2,7 @@
 
 import type { VNode } from "preact";
 import { useCallback } from "preact/hooks";
+import { inConsoleTerms } from "../advice";
 import { getAll } from "../api";
 import type { Job } from "../jobs";
 import { pools } from "../pool";
@@ -11,15 +12,21 @@ import { usePolled } from "../resource";
 const REFRESH_MS = 60_000;
 
 function InPool({ topic, pool }: { topic: string; pool?: string }): VNode {
-  const jobs =
-    usePolled(
-      useCallback((signal: AbortSignal) => getAll<Job>("jobs", { pool }, signal), [pool]),
-      REFRESH_MS,
-    ).data ?? [];
+  const { data: jobs = [], error } = usePolled(
+    useCallback((signal: AbortSignal) => getAll<Job>("jobs", { pool }, signal), [pool]),
+    REFRESH_MS,
+  );
   const matches = (name: string): boolean =>
     name === topic || (name.endsWith("*") && topic.startsWith(name.slice(0, -1)));
   const users = jobs.filter((job) => job.topics?.some(matches));
   const place = pool ? ` of pool ${pool}` : "";
+  if (error)
+    return (
+      <strong>
+        {" "}
+        It is not known whether jobs{place} use it: {inConsoleTerms(error.message)}
+      </strong>
+    );
   return <strong>{users.map(({ name }) => ` Job ${name}${place} uses it, and may fail without it.`)}</strong>;
 }
 

@@ -69,7 +69,8 @@ export function Users(): VNode {
         route={path`users/${user.name}`}
         done={users.reload}
       >
-        {user.in_file ? STAYS_VALID : "The user can no longer sign in."} The user's ACLs stay.
+        {user.in_file ? STAYS_VALID : "The user can no longer sign in."} The user's ACLs stay, and so do the views that
+        they allow.
       </Delete>
     </>
   );
@@ -134,6 +135,10 @@ export function AclList({ topic }: { topic?: string }): VNode {
       {of.permission === "DENY"
         ? "Without it, the principal may do what other ACLs allow."
         : "The principal loses this right, unless another ACL gives it."}
+      {of.permission === "ALLOW" &&
+        of.resource_type === "TOPIC" &&
+        ["READ", "ALL"].includes(of.operation) &&
+        " The views that it has set on such a topic then stop for all their readers."}
     </Delete>
   );
   const columns: Column<Acl>[] = [

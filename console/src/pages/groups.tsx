@@ -149,6 +149,13 @@ export function Groups(): VNode {
   );
 }
 
+/** The group of a job has no members even while the job runs, so nothing else shows that it is in use. */
+function UsedByJob({ owner }: { owner?: Owner | null }): VNode | null {
+  return owner?.job ? (
+    <strong> This group belongs to job {owner.job}, which may then skip or repeat records.</strong>
+  ) : null;
+}
+
 /** Shows the new offsets first, and then commits exactly those. */
 function Reset({ group, done }: { group: Group; done: () => void }): VNode {
   const [target, setTarget] = useState("earliest");
@@ -184,6 +191,7 @@ function Reset({ group, done }: { group: Group; done: () => void }): VNode {
       done={done}
     >
       {group.members.length > 0 && <p class="alert">Stop the group's consumers first.</p>}
+      <UsedByJob owner={group.owner} />
       <div class="row">
         <Choice label="Topic" name="topic" options={[ALL_TOPICS, ...new Set(group.partitions.map((of) => of.topic))]} />
         <Field label="Partition" name="partition" pattern="\d+" placeholder="All partitions" />
@@ -204,6 +212,7 @@ export function GroupPage({ name }: { name: string }): VNode {
       <Header title={name} section="Groups">
         <Delete what={`group ${name}`} route={path`groups/${name}`} done={() => location.assign("#/groups")}>
           Its committed offsets are deleted. This cannot be undone.
+          <UsedByJob owner={group.data?.owner} />
         </Delete>
         {group.data && <Reset group={group.data} done={group.reload} />}
       </Header>

@@ -261,7 +261,7 @@ function Controls({ job, changed }: { job: Job; changed: () => void }): VNode {
           done={() => location.assign("#/jobs")}
         >
           <p>The job stops, and its state and offsets are deleted. Its output stays.</p>
-          {job.leftover && <p class="alert">Afterward, {job.leftover}</p>}
+          {job.leftover && <p class="alert">A replication slot is dropped with the state. Otherwise, {job.leftover}</p>}
           <label class="check">
             <input type="checkbox" name="keep" /> Keep the state for a later job of this name
           </label>

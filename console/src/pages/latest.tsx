@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { type Parameters, parseExact, path, withQuery } from "../api";
+import { type Int, type Parameters, parseExact, path, withQuery } from "../api";
 import { Alert, Empty } from "../components/page";
 import { type Column, Table } from "../components/table";
 import { Decoding } from "../decoding";
@@ -15,7 +15,7 @@ const RECENT = 1000;
 const BARS = 20;
 const RECONNECT_MS = 5000;
 
-type Numbers = Record<string, number>;
+type Numbers = Record<string, Int>;
 
 interface Entry {
   /** The stored key. Keys that differ can have the same label. */
@@ -26,8 +26,8 @@ interface Entry {
 
 function numbersOf(value: string | null): Numbers {
   try {
-    const fields = Object.entries(JSON.parse(value ?? ""));
-    return Object.fromEntries(fields.filter(([, field]) => Number.isFinite(field))) as Numbers;
+    const fields = Object.entries(parseExact(value ?? "") as object);
+    return Object.fromEntries(fields.filter(([, field]) => typeof field === "bigint" || Number.isFinite(field)));
   } catch {
     return {};
   }
@@ -42,8 +42,9 @@ function labelOf(key: string): string {
   }
 }
 
-function useLatest(topic: string): { rows: Entry[]; error?: Error } {
+function useLatest(topic: string): { rows: Entry[]; hasForgotten: boolean; error?: Error } {
   const [rows, setRows] = useState<Entry[]>([]);
+  const [hasForgotten, setForgotten] = useState(false);
   const [error, setError] = useState<Error>();
   useEffect(() => {
     const latest = new Map<string, Entry>();
@@ -65,6 +66,7 @@ function useLatest(topic: string): { rows: Entry[]; error?: Error } {
         if (value.text !== null)
           latest.set(id, { id, label: labelOf(String(key.text)), numbers: numbersOf(value.text) });
       }
+      if (latest.size > RECENT) setForgotten(true);
       for (const id of [...latest.keys()].slice(0, -RECENT)) latest.delete(id);
       setRows([...latest.values()]);
     };
@@ -91,21 +93,30 @@ function useLatest(topic: string): { rows: Entry[]; error?: Error } {
       socket.close();
     };
   }, [topic]);
-  return { rows, error };
+  return { rows, hasForgotten, error };
 }
 
 export function Latest({ topic }: { topic: string }): VNode {
-  const { rows, error } = useLatest(topic);
+  const { rows, hasForgotten, error } = useLatest(topic);
   const fields = [...new Set(rows.flatMap(({ numbers }) => Object.keys(numbers)))];
   const field = useRoute().query.get("field") ?? fields[0] ?? "";
   const all = rows.flatMap(({ id, label, numbers: { [field]: value } }) =>
-    typeof value === "number" ? [{ id, label, value }] : [],
+    value === undefined ? [] : [{ id, label, value }],
   );
-  const bars = all.sort((a, b) => b.value - a.value).slice(0, BARS);
-  const columns: Column<{ label: string; value: number }>[] = [
+  const bars = all.sort((a, b) => Number(b.value > a.value) - Number(b.value < a.value)).slice(0, BARS);
+  const columns: Column<{ label: string; value: Int }>[] = [
     ["Key", (of) => of.label, "mono"],
-    ["Share of the largest", (of) => <progress value={of.value} max={bars[0]?.value} aria-label={of.label} />, "bar"],
-    ["Value", (of) => of.value.toLocaleString("en-US", { maximumSignificantDigits: 15 }), "number"],
+    [
+      "Share of the largest",
+      (of) => <progress value={Number(of.value)} max={Number(bars[0]?.value)} aria-label={of.label} />,
+      "bar",
+    ],
+    [
+      "Value",
+      (of) =>
+        of.value.toLocaleString("en-US", { maximumSignificantDigits: Number.isInteger(Number(of.value)) ? 21 : 15 }),
+      "number",
+    ],
   ];
   return (
     <>
@@ -131,6 +142,12 @@ export function Latest({ topic }: { topic: string }): VNode {
               those since
             </span>
           </div>
+          {hasForgotten && (
+            <p class="warn">
+              The topic has more keys, so this ranks only the {count(RECENT)} that were read last. To rank all, use{" "}
+              <a href="#/sql">SQL</a>.
+            </p>
+          )}
           <Table rows={bars} columns={columns} id={(of) => of.id} />
         </>
       )}

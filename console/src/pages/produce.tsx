@@ -2,7 +2,7 @@
 
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { type Int, path, request, withQuery } from "../api";
+import { type HttpError, type Int, path, request, withQuery } from "../api";
 import { Action, Field, pairs, type Values } from "../components/action";
 import type { Schema } from "./schemas";
 
@@ -34,11 +34,18 @@ function Encoding({ topic, part }: { topic: string; part: "key" | "value" }): VN
   const subject = `${topic}-${part}`;
   const [latest, setLatest] = useState<Schema & { version: number }>();
   const [isOn, setOn] = useState(true);
+  const [error, setError] = useState<HttpError>();
   useEffect(() => {
-    request<typeof latest>("GET", path`/subjects/${subject}/versions/latest`).then(setLatest, () =>
-      setLatest(undefined),
-    );
+    request<typeof latest>("GET", path`/subjects/${subject}/versions/latest`).then(setLatest, setError);
   }, [subject]);
+  if (error && error.status !== 404) {
+    return (
+      <label class="check warn">
+        <input type="checkbox" required /> Store the {part} as it is, although it is not known whether {subject} has a
+        schema: {error.message}
+      </label>
+    );
+  }
   if (!latest) return null;
   return (
     <>

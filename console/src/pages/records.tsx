@@ -18,12 +18,19 @@ import { setParameters, useRoute } from "../route";
 
 const PREVIEW_CHARACTERS = 300;
 
-function Shown({ content: { text, label, error }, whole }: { content: Content; whole?: boolean }): VNode {
+function Shown({ content, whole }: { content: Content; whole?: boolean }): VNode {
+  const { text, label, error } = content;
   if (text === null) return <i class="muted">null</i>;
   return (
     <span>
       {label && <Badge>{label}</Badge>} {whole ? <Code text={text} /> : text.slice(0, PREVIEW_CHARACTERS)}
       {whole && error && <span class="muted">It is not decoded: {error}</span>}
+      {whole && content.whole && (
+        <span class="muted">
+          It also has {label ? "fields that its schema lacks" : "bytes that are not text"}. The decoder Hex shows them,
+          and an export keeps them.
+        </span>
+      )}
     </span>
   );
 }

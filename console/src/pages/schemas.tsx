@@ -143,7 +143,8 @@ export function SubjectPage({ name }: { name: string }): VNode {
     <>
       <Header title={name} section="Schemas">
         <Delete what={`subject ${name}`} route={path`/subjects/${name}`} done={() => location.assign("#/schemas")}>
-          All its versions are soft-deleted. Existing records can still be decoded.
+          All its versions are soft-deleted. Existing records can still be decoded. Producers that look up this subject,
+          and topics that validate their records with it, may then fail.
         </Delete>
         <Action
           label="Compatibility"
