@@ -12,7 +12,8 @@ use flow_connector_api::table_job::{Interruption, TableJob, Transforms};
 use flow_connector_api::table_sink::{RecordFormat, StoredTable, TableSink};
 use flow_connector_api::{Error, Record, Result};
 use flow_kafka::client::Start;
-use flow_plan::Column;
+use flow_model::Field;
+use flow_plan::Table;
 use flow_state::cluster::ClusterConfig;
 use flow_state::epoch::Epoch;
 use serde_json::Value;
@@ -20,9 +21,21 @@ use thalweg_client::Client;
 
 use super::Runtime;
 use super::chain::Chain;
-use super::table_rows::has_key;
+use super::table_rows::{has_key, hidden_key};
 use crate::catalog::contents::{self, Contents};
 use crate::job::Phase;
+
+/// Returns a column under its name in Iceberg, which reserves that of a hidden key.
+fn stored_field(table: &Table, at: usize) -> Field {
+    let mut field = table.columns[at].field();
+    if hidden_key(table).is_some_and(|it| it.name == field.name) {
+        "_row_key".clone_into(&mut field.name);
+        while table.columns.iter().any(|it| it.name == field.name) {
+            field.name.push('_');
+        }
+    }
+    field
+}
 
 /// Runs the connector, with what the stored definition of its topic adds to its section.
 pub(super) async fn run(
@@ -41,7 +54,7 @@ pub(super) async fn run(
                     table
                         .primary_key
                         .iter()
-                        .map(|at| table.columns[*at].name.clone()),
+                        .map(|at| stored_field(table, *at).name),
                 );
                 if section.key.is_none() && has_key(table)? {
                     section.key = Some(key.clone());
@@ -50,9 +63,10 @@ pub(super) async fn run(
                 let takes_rows = runtime.file.transforms.is_empty()
                     && (section.key().is_empty() || section.key() == key)
                     && (section.format != RecordFormat::Json || section.columns.is_empty());
-                let stored = table.columns.iter().filter(|it| it.metadata.is_none());
+                let stored =
+                    (0..table.columns.len()).filter(|at| table.columns[*at].metadata.is_none());
                 section.stored = Some(StoredTable {
-                    columns: stored.map(Column::field).collect(),
+                    columns: stored.map(|at| stored_field(table, at)).collect(),
                     definition: takes_rows.then(|| (**table).clone()),
                 });
             }

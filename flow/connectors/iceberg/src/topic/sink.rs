@@ -91,8 +91,7 @@ impl<'a> TopicSink<'a> {
             stored: section
                 .stored
                 .as_ref()
-                .and_then(|it| it.definition.as_ref())
-                .map(StoredRows::new)
+                .and_then(|it| Some(StoredRows::new(it.definition.as_ref()?, &it.columns)))
                 .transpose()?,
             schemas: Schemas::new(registry),
             envelopes: EnvelopeReader::new(section, context),

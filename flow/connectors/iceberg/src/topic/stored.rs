@@ -22,16 +22,14 @@ pub(super) struct StoredRows {
 }
 
 impl StoredRows {
-    pub(super) fn new(table: &Table) -> Result<Self> {
+    /// `fields` are the columns that are not metadata, with their names in Iceberg.
+    pub(super) fn new(table: &Table, fields: &[Field]) -> Result<Self> {
         let columns = Vec::from_iter(
             (0..table.columns.len()).filter(|at| table.columns[*at].metadata.is_none()),
         );
         Ok(Self {
             reader: RowReader::new(&TableFormat::parse(table)?),
-            fields: columns
-                .iter()
-                .map(|at| table.columns[*at].field())
-                .collect(),
+            fields: fields.to_vec(),
             columns,
             layout: OnceCell::new(),
         })
