@@ -16,7 +16,7 @@ const VIEW_MEMORY: &str = "256MB";
 /// A query cannot spill, so it gets what it needs.
 const QUERY_MEMORY: &str = "4GB";
 /// With this hint, a view's job ends after its backfill.
-const BOUNDED: &str = "/*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */";
+pub(crate) const BOUNDED: &str = "/*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */";
 const POLL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Returns the rows of a query as sorted lines of CSV.

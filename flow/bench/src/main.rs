@@ -29,6 +29,7 @@ mod serving;
 mod simplified_events;
 mod sinks;
 mod threads;
+mod windows;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -95,6 +96,8 @@ enum Measurement {
     Idle,
     /// CPU time of queries on a JSON topic, beside DuckDB on a file.
     Scans,
+    /// CPU time and memory of windows that are updated, beside those with a watermark.
+    Windows,
 }
 
 /// Measures thalweg-flow, and prints figures as JSON. Exits with 1 if a job fails or gives a wrong
@@ -176,6 +179,7 @@ fn run(arguments: &Arguments) -> Result {
             Measurement::Lookups => serving::lookups(&broker, &arguments.rows)?,
             Measurement::Idle => serving::idle(&broker, arguments.idle_seconds)?,
             Measurement::Scans => scans::measure(&broker, arguments.events())?,
+            Measurement::Windows => windows::measure(&broker, arguments.events())?,
             Measurement::Threads => threads::cpu_time(&broker, arguments)?,
             Measurement::Memory => threads::memory(&broker, arguments)?,
             Measurement::Functions => functions::measure(&broker, arguments.events())?,

@@ -82,6 +82,8 @@ pub(crate) struct Cluster {
     pub(super) reads_watermark: bool,
     /// Whether the statement has a window that no watermark closes.
     pub(super) has_open_window: bool,
+    /// Those windows, of all statements so far.
+    pub(super) open_windows: Vec<super::open_windows::OpenWindows>,
     /// See [`Catalog::has_exact_rules`].
     has_exact_rules: bool,
     /// The tokens of the current statement, if it may be planned again with its names in lower case.

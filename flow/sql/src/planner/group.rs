@@ -231,6 +231,11 @@ impl Planner<'_> {
                 }
             });
         }
+        let ttl_ms = if let [only] = &select.from[..] {
+            only.ttl_ms
+        } else {
+            None
+        };
         let input = if sets.len() > 1 {
             let copies = self.copy_into_sets(input, &sets, &keys, &items[key_count..], &written)?;
             let totals = sets.iter().take_while(|it| it.is_empty()).count();
@@ -247,14 +252,16 @@ impl Planner<'_> {
         {
             self.with_ignored_rows(input, items, &mut calls, &[None])
                 .at(position)?
+        } else if ttl_ms.is_none()
+            && let Some((panes, merged)) = self
+                .by_pane(input, (&items, key_count), &calls)
+                .at(position)?
+        {
+            calls = merged;
+            panes
         } else {
             self.note_total(input, keys.is_empty() && self.creates_table);
             self.project(input, items)
-        };
-        let ttl_ms = if let [only] = &select.from[..] {
-            only.ttl_ms
-        } else {
-            None
         };
         let mut node = self
             .aggregate(input, key_count, calls, ttl_ms)

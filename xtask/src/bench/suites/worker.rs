@@ -32,7 +32,7 @@ const FLINK: &str = "Flink";
 const FLINK_ON_ROCKSDB: &str = "Flink on RocksDB";
 const ON_POSTGRES: [&str; 4] = ["connectors", "backfills", "lookups", "idle"];
 
-const SCENARIOS: [Entry; 26] = [
+const SCENARIOS: [Entry; 27] = [
     Entry::new(
         "nexmark",
         "The 23 queries of the standard Nexmark that Flink runs",
@@ -86,6 +86,11 @@ const SCENARIOS: [Entry; 26] = [
         "backfills",
         "New views over captured tables with `--memory 256MB`, beside the same statements as \
          queries: a share, a rank, a scalar subquery and the 22 shapes of TPC-H",
+    ),
+    Entry::new(
+        "windows",
+        "Views of a count and a sum in windows that are updated, beside the same views with a \
+         watermark. There are 1,000 JSON clicks in each second of event time, on 1,000 pages",
     ),
     Entry::new(
         "threads",
@@ -227,6 +232,7 @@ fn measure(
         "within-memory" => vec!["in memory", "packed"],
         "scans" => vec!["DuckDB", WORKER],
         "backfills" => vec!["query", "view"],
+        "windows" => vec!["watermark", "updating"],
         "threads" => vec!["1 thread", "2 threads"],
         "memory" => vec!["1 thread", "4 threads"],
         _ => vec![WORKER],

@@ -9,7 +9,7 @@ use crate::broker::{batches, record};
 use crate::connectors::postgres::Postgres;
 
 const START_MS: i64 = 1_700_000_000_000;
-const RESULTS: &str = "count(*) AS c, sum(n) AS s, max(n) AS m";
+const RESULTS: &str = "count(*) AS c, sum(n) AS s, max(n) AS m, min(n) FILTER (WHERE n > 80) AS f";
 
 /// The name of each view, its windows, and the rows of `e` with the same bounds in PostgreSQL.
 const WINDOWS: [[&str; 3]; 4] = [
@@ -105,6 +105,8 @@ fn windows_equal_postgresql_whatever_the_order_of_events() {
             if round == 3 {
                 let query = groups(windows) + " ORDER BY 1, 2, 3";
                 assert_eq!(cluster.psql(&query).succeeds(), expected, "{name}");
+                let plan = cluster.flow(&format!("explain {name}")).succeeds();
+                assert_eq!(plan.contains("pane"), name != "tumbling", "{plan}");
             }
         }
     }
@@ -147,6 +149,55 @@ fn any_time_column_defines_a_window_that_follows_updates_and_has_a_key() {
     cluster
         .psql(&counts("note", "DAY"))
         .fails_with("a window needs a timestamp");
+}
+
+/// A query copies each row into its windows, and a view computes them by pane.
+#[test]
+fn overlapping_windows_and_sessions_of_changing_rows_equal_their_query() {
+    let (cluster, mut random) = (Cluster::start(""), fastrand::Rng::with_seed(1));
+    cluster
+        .psql("CREATE TABLE t (id INT PRIMARY KEY, k INT, n NUMERIC(6, 2), at TIMESTAMPTZ)")
+        .succeeds();
+    let results = "count(n) AS c, sum(n) AS s, sum(k) AS sk, min(at) AS first";
+    let queries = [
+        format!("SELECT window_time, k % 2 AS odd, {results} FROM HOP(TABLE t, DESCRIPTOR(at), INTERVAL '4' SECOND, INTERVAL '10' SECOND, INTERVAL '1' SECOND)
+            WHERE id > 3 GROUP BY window_time, k % 2"),
+        format!("SELECT window_start, window_end, {results} FROM SESSION(TABLE t PARTITION BY k, DESCRIPTOR(at), INTERVAL '3' SECOND)
+            GROUP BY k, window_start, window_end"),
+    ];
+    for round in 0..3 {
+        let rows = (0..30).map(
+            |id| match (random.u8(..3), random.u8(..10), random.u32(..120)) {
+                (k, 0, _) => format!("({id}, {k}, NULL, NULL)"),
+                (k, n, time) => format!(
+                    "({id}, {k}, {n}.25, '2026-01-01 10:00:{:02}.{}+00')",
+                    time / 2,
+                    time % 2 * 5
+                ),
+            },
+        );
+        let rows = Vec::from_iter(rows).join(", ");
+        cluster.psql(&format!("INSERT INTO t VALUES {rows} ON CONFLICT (id) DO UPDATE SET k = excluded.k, n = excluded.n, at = excluded.at;
+            DELETE FROM t WHERE id % 5 = {round}")).succeeds();
+        for (name, query) in ["hopping", "sessions"].into_iter().zip(&queries) {
+            if round == 0 {
+                cluster.view(name, query);
+                assert!(
+                    cluster
+                        .flow(&format!("explain {name}"))
+                        .succeeds()
+                        .contains("pane")
+                );
+            }
+            let expected = cluster
+                .psql(&format!("{query} ORDER BY 1, 2, 3, 4, 5, 6"))
+                .succeeds();
+            cluster.becomes(
+                &format!("SELECT * FROM {name} ORDER BY 1, 2, 3, 4, 5, 6"),
+                &expected,
+            );
+        }
+    }
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Windows that no watermark closes. Their bounds are ordinary columns, so such a window is a group like
 //! any other: its row is updated, and no row is late for it.
 
+mod panes;
+
 use flow_expr::{Expr, windows};
 use flow_model::DataType;
 use flow_plan::{Aggregate, Attribute, Frame, Position, Reducer, Role, SortKey, Windows};
@@ -16,10 +18,23 @@ pub(super) const DECLARE_WATERMARK: &str = "declare one, as in CREATE TABLE time
     which drops later rows";
 
 /// Which windows hold a row.
+#[derive(Clone)]
 pub(super) enum Shape {
     Fixed(Windows),
     /// The columns of the partition, and the gap.
     Sessions(Vec<usize>, i64),
+}
+
+/// A node that appends the bounds of windows to the rows of another.
+#[derive(Clone)]
+pub(super) struct OpenWindows {
+    node: usize,
+    input: usize,
+    /// The time of an input row, in the zone of the bounds.
+    time: Expr,
+    /// The type of `window_time`.
+    time_type: DataType,
+    shape: Shape,
 }
 
 /// Returns the keys of a group that lack a bound of its window, because the other bound tells that one.
@@ -64,7 +79,7 @@ impl Planner<'_> {
         column: usize,
         shape: Shape,
     ) -> Result<usize, String> {
-        let (time, width) = (self.column(input, column), self.width(input));
+        let time = self.column(input, column);
         let time_type = match &time.data_type {
             DataType::Date => windows::BOUND,
             own if own.is_timestamp() => own.clone(),
@@ -76,12 +91,34 @@ impl Planner<'_> {
             }
         };
         // As in Flink, the bounds for an instant are in the session's zone.
-        let local = flow_expr::cast(time, &windows::BOUND, None, false)?;
-        let (rows, [start, end]) = match &shape {
-            Shape::Fixed(fixed) => self.fixed_bounds(input, local, fixed)?,
-            Shape::Sessions(keys, gap) => self.session_bounds(input, local, keys, *gap)?,
+        let time = flow_expr::cast(time, &windows::BOUND, None, false)?;
+        let node = self.with_bounds(input, [time.clone(), time.clone()], &time_type, &shape)?;
+        self.cluster.has_open_window = true;
+        self.cluster.open_windows.push(OpenWindows {
+            node,
+            input,
+            time,
+            time_type,
+            shape,
+        });
+        Ok(node)
+    }
+
+    /// Appends the bounds to rows that each stand for the `times` from a first to a last one. Those have the
+    /// same windows.
+    fn with_bounds(
+        &mut self,
+        input: usize,
+        times: [Expr; 2],
+        time_type: &DataType,
+        shape: &Shape,
+    ) -> Result<usize, String> {
+        let width = self.width(input);
+        let (rows, [start, end]) = match shape {
+            Shape::Fixed(fixed) => self.fixed_bounds(input, times[0].clone(), fixed)?,
+            Shape::Sessions(keys, gap) => self.session_bounds(input, times, keys, *gap)?,
         };
-        let last = flow_expr::cast(windows::shifted(end.clone(), -1)?, &time_type, None, false)?;
+        let last = flow_expr::cast(windows::shifted(end.clone(), -1)?, time_type, None, false)?;
         let mut items = self.identity(rows)[..width].to_vec();
         let names = ["window_start", "window_end", "window_time"].map(str::to_owned);
         items.extend(names.into_iter().zip([start, end, last]));
@@ -97,12 +134,11 @@ impl Planner<'_> {
             size,
             cumulative: false,
             ..
-        }) = shape
+        }) = *shape
         {
             node.columns[width].role = Role::OpenStart(size);
             node.columns[width + 1].role = Role::OpenEnd(size);
         }
-        self.cluster.has_open_window = true;
         Ok(self.add(node))
     }
 
@@ -155,16 +191,18 @@ impl Planner<'_> {
     fn session_bounds(
         &mut self,
         input: usize,
-        time: Expr,
+        times: [Expr; 2],
         partition: &[usize],
         gap: i64,
     ) -> Result<(usize, [Expr; 2]), String> {
         let keys = partition
             .iter()
             .map(|at| self.key(self.column(input, *at), false));
-        let exprs = keys.chain([Ok(time)]).collect::<Result<_, _>>()?;
+        let exprs = keys.chain(times.map(Ok)).collect::<Result<_, _>>()?;
         let (rows, mut keys) = self.extend(input, exprs);
-        let column = keys.pop().expect("the time is the last");
+        let [column, last] = keys.split_off(partition.len())[..] else {
+            unreachable!("the two times follow the keys")
+        };
         let time = self.column(rows, column);
         let order = [SortKey {
             column,
@@ -173,7 +211,7 @@ impl Planner<'_> {
         }];
         let of = |reducer, column| Aggregate::new(reducer, vec![column], windows::BOUND);
 
-        let lag = of(Reducer::Lag, column);
+        let lag = of(Reducer::Lag, last);
         let rows = self.running(rows, keys.clone(), &order, Frame::Rows(None), lag)?;
         let reach = windows::shifted(self.column(rows, self.width(rows) - 1), gap)?;
         let continues = flow_expr::call("<=", vec![time.clone(), reach])?;
@@ -184,7 +222,7 @@ impl Planner<'_> {
         let rows = self.running(rows, keys.clone(), &order, Frame::Range(None), latest)?;
         let start = self.width(rows) - 1;
         keys.push(start);
-        let rows = self.running(rows, keys, &[], Frame::Whole, of(Reducer::Max, column))?;
+        let rows = self.running(rows, keys, &[], Frame::Whole, of(Reducer::Max, last))?;
         let end = windows::shifted(self.column(rows, start + 1), gap)?;
         Ok((rows, [self.column(rows, start), end]))
     }
