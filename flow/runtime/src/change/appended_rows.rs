@@ -150,7 +150,7 @@ mod tests {
                 flow_sql::plan(
                     &script,
                     flow_model::Zone::UTC,
-                    &crate::script::BuiltIn,
+                    &flow_connect::tables::BuiltIn,
                     None,
                     None,
                 )

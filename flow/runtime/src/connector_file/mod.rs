@@ -31,6 +31,7 @@ use flow_kafka::client::{TopicWriter, WriterOptions};
 use flow_kafka::reconcile::SUSPECTED_LOSS;
 use flow_state::epoch::{Epoch, Route};
 use flow_state::names::client_id;
+use flow_state::quoting::mark;
 use flow_state::{Checkpoints, Error, LocalStore, Position, Result, clock};
 use serde_json::Value;
 use thalweg_client::{Batch, Client, TopicPartition};
@@ -376,7 +377,7 @@ impl Runtime<'_> {
                  again, with --reset if the destination is a new one"
             }
         };
-        format!("{origin}: {cause}; {remedy}").into()
+        format!("{origin}: {}; {remedy}", mark(&cause)).into()
     }
 
     fn describe(&self, origin: &str, record: &Record, cause: &str) -> (String, String) {
@@ -396,7 +397,8 @@ impl Runtime<'_> {
             if self.bad_records <= SKIPS_LOGGED || self.bad_records.is_multiple_of(1000) {
                 let count = self.bad_records;
                 self.context.log(format_args!(
-                    "warning: skipped {origin}: {cause} ({count} so far)"
+                    "warning: skipped {origin}: {} ({count} so far)",
+                    mark(&cause)
                 ));
             }
             return Ok(());
@@ -410,7 +412,10 @@ impl Runtime<'_> {
         letter.timestamp = None;
         let fits = writer.check(&letter);
         fits.map_err(|refusal| {
-            format!("{origin}: {cause}; it cannot be a dead letter: {refusal}")
+            format!(
+                "{origin}: {}; it cannot be a dead letter: {refusal}",
+                mark(&cause)
+            )
         })?;
         writer.push(&letter, clock::now_ms());
         self.has_dead_letters = true;

@@ -185,7 +185,8 @@ impl Repair<'_, '_> {
         }
         match self.write(&deletions).await {
             Err(Error::Rejected(cause)) => self.runtime.context.gap(format_args!(
-                "the destination refuses to delete the rows of expired tombstones: {cause}"
+                "the destination refuses to delete the rows of expired tombstones: {}",
+                flow_state::quoting::mark(&cause)
             ))?,
             written => written?,
         }

@@ -114,33 +114,13 @@ async fn store(
 
 /// Deploys the previous script again, unless the new one has taken over.
 pub(super) async fn cancel(registry: &mut Registry, name: &str) -> Result<()> {
-    let (deployed, client) = (find(registry, name).await?, registry.client.clone());
-    let pending = async || {
-        let stored = changelog::read_manifest(&client, name).await?;
-        Ok::<_, Error>(deployed.pending_predecessor(stored.as_ref()).cloned())
-    };
-    let too_late = || {
-        format!("job '{name}' is not preparing an upgrade; to undo one, deploy the earlier script")
-    };
-    pending().await?.ok_or_else(too_late)?;
-    // Only a job that has stopped cannot switch meanwhile.
-    registry.stop(name, deployed.clone()).await?;
-    let resumed = Deployment {
-        revision: clock::now_ms(),
-        ..deployed.clone()
-    };
-    let Some(script) = pending().await? else {
-        registry.put(jobs_topic(), name, &resumed).await?;
-        return Err(too_late().into());
-    };
-    let previous = Deployment {
-        script,
-        previous: None,
-        plan: None,
-        change: ChangeFlags::default(),
-        ..resumed
-    };
-    registry.change(name, previous, "cancelled").await?;
+    let deployed = find(registry, name).await?;
+    if !registry.withdraw(name, deployed).await? {
+        return Err(format!(
+            "job '{name}' is not preparing an upgrade; to undo one, deploy the earlier script"
+        )
+        .into());
+    }
     print(format_args!("job '{name}' keeps its previous version"))
 }
 

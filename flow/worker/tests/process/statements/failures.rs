@@ -2,6 +2,7 @@
 
 use super::{Cluster, PAYMENTS, REVENUE};
 use crate::broker::thalweg;
+use crate::connectors::postgres::Postgres;
 use crate::harness::{Process, wait_until};
 
 fn stderr(mut process: Process, exit_code: i32) -> String {
@@ -107,4 +108,56 @@ fn the_table_of_a_failed_run_has_a_notice() {
     cluster.broker.produce("payments", &["text"]);
     job.fails_with("offset 3");
     assert!(stderr(cluster.shell(total), 0).contains("job 'job' has failed"));
+}
+
+#[test]
+fn a_status_names_the_record_and_quotes_none_of_its_values() {
+    let cluster = Cluster::start("");
+    cluster.broker.produce("cards", &[r#"{"card":"7","n":1}"#]);
+    let views = [
+        ("cast", "SELECT card::int AS v FROM cards", true),
+        ("decoded", "SELECT n FROM cards", true),
+        ("blocked", "SELECT max(card)::int AS v FROM cards", false),
+    ];
+    for (name, query, _) in views {
+        cluster.view(&format!("v_{name}"), query);
+    }
+    cluster.view("replaced", "SELECT card FROM cards");
+    cluster.broker.produce(
+        "cards",
+        &[r#"{"card":"x'Ann 4111111111111111","n":"Ann 4111111111111111"}"#],
+    );
+    for (name, _, has_offset) in views {
+        wait_until("the job has an error", || {
+            let text = cluster.flow(&format!("describe v_{name}")).succeeds();
+            text.contains(if has_offset {
+                "offset 1"
+            } else {
+                "invalid input"
+            })
+        });
+    }
+    cluster
+        .psql("CREATE OR REPLACE MATERIALIZED VIEW replaced AS SELECT card::int AS v FROM cards")
+        .fails_with("offset 1");
+    let server = Postgres::start("CREATE TABLE copy (card int)");
+    let sink = format!(
+        "meta: {{name: sink, type: sql-sink, topic: replaced}}\nsql: {{url: '{}', table: copy}}",
+        server.url("postgres")
+    );
+    cluster.workspace.write("sink.yaml", sink);
+    cluster.flow("deploy sink.yaml").succeeds();
+    wait_until("the sink has an error", || {
+        cluster
+            .flow("describe sink")
+            .succeeds()
+            .contains("invalid input")
+    });
+    for report in cluster.broker.values("_flow-status") {
+        assert!(
+            !report.contains("Ann") && !report.contains("411111111"),
+            "{report}"
+        );
+    }
+    assert!(cluster.worker.stderr().contains("Ann 4111111111111111"));
 }
