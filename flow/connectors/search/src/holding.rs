@@ -5,10 +5,11 @@ use flow_connector_api::sink::{Holding, Note};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use crate::bulk::Client;
+use crate::bulk::{Actions, Client, Operation};
 
 const MEMBER: &str = "thalweg";
 const NOT_FOUND: u16 = 404;
+const NEXT_IDS: &str = "_search?size=5000&_source=false&allow_partial_search_results=false";
 
 /// The index that holds a table. Its user needs no right beyond writing, but without those the sink cannot
 /// tell its documents from others.
@@ -88,17 +89,27 @@ impl<'a> Index<'a> {
         Ok(status != NOT_FOUND)
     }
 
-    /// Deletes all documents, and returns whether that has succeeded.
+    /// Deletes all documents, and returns whether that has succeeded. Not every cluster can delete by a query.
     pub(crate) async fn clear(&self, client: &mut Client) -> Result<bool> {
-        let all = json!({"query": {"match_all": {}}});
-        let (status, done) = self
-            .call(
-                client,
-                Method::POST,
-                "_delete_by_query?refresh=true",
-                Some(all),
-            )
-            .await?;
-        Ok(status == 200 && done["deleted"] == done["total"])
+        loop {
+            let (refreshed, _) = self.call(client, Method::POST, "_refresh", None).await?;
+            let (_, found) = self.call(client, Method::GET, NEXT_IDS, None).await?;
+            let hits = found["hits"]["hits"].as_array();
+            let Some(hits) = hits.filter(|_| refreshed == 200) else {
+                return Ok(false);
+            };
+            if hits.is_empty() {
+                return Ok(true);
+            }
+            let mut deletions = Actions::default();
+            for hit in hits {
+                // That is another name than the index's if this is an alias.
+                let index = hit["_index"].as_str().unwrap_or(self.name);
+                deletions.push(index, hit["_id"].as_str(), Operation::Delete)?;
+            }
+            client
+                .write(&deletions, &mut |cause| Err(cause.into()))
+                .await?;
+        }
     }
 }

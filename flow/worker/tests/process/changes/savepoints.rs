@@ -130,7 +130,9 @@ fn the_advice_in_a_pool_spares_the_savepoint_of_the_default_pool() {
     assert_eq!(refused.exit_code(), Some(1));
     let message = refused.stderr();
     let (_, advice) = message.split_once("`thalweg-flow ").unwrap();
-    stage.flow(advice.split('`').next().unwrap()).succeeds();
+    let advice = advice.split('`').next().unwrap();
+    stage.flow(advice).fails_with("pass --yes");
+    stage.flow(&format!("{advice} --yes")).succeeds();
     stage.flow("savepoint create job s --pool sales").succeeds();
 
     stage.sell("a:1");

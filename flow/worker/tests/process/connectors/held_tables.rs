@@ -60,7 +60,11 @@ pub(crate) fn cross(shop: &Shop, target: &dyn Target) {
         std::iter::zip(TABLES, expected).for_each(|(table, rows)| shows(target, table, rows))
     };
     let replace = |latest: &str, big: &str| {
-        shop.sql(&format!("CREATE OR REPLACE MATERIALIZED VIEW latest AS SELECT {latest}; CREATE OR REPLACE MATERIALIZED VIEW big AS SELECT {big}"));
+        for (view, query) in [("latest", latest), ("big", big)] {
+            shop.sql(&format!(
+                "CREATE OR REPLACE MATERIALIZED VIEW {view} AS SELECT {query}"
+            ));
+        }
     };
     let deploy = || TABLES.iter().for_each(|it| target.deploy(shop, it.0));
     let delete = || {
