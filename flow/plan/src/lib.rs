@@ -40,7 +40,7 @@ pub use node::{
 };
 pub use pattern::{Pattern, Quantifier, Reference, Skip, Summary, Variable};
 pub use replay::{Derivation, ReleaseTime, WindowedInput};
-pub use table::{Column, Position, Sink, Source, Table};
+pub use table::{CHECKS_OLD_ROWS, Column, Position, Sink, Source, Table};
 pub use views::{Findings, SourceTypes};
 
 /// A job.

@@ -229,6 +229,8 @@ pub struct OldRows {
     pub is_grouped: bool,
     /// What it means if no row is stored for the key of a retraction.
     pub unknown: UnknownRows,
+    /// Whether the retraction of a row that was [never added](UnknownRows::NeverAdded) is an error.
+    pub is_checked: bool,
 }
 
 /// Why [`OldRows`] can lack the row of a retraction.

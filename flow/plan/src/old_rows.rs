@@ -12,7 +12,7 @@ use flow_model::{Changelog, Need, Value};
 
 use crate::builder::{Builder, Readers};
 use crate::expressions::{columns, is_computed, is_random, is_unused, is_volatile};
-use crate::{Keyed, Node, OldRows, Operator, Plan, Table, UnknownRows};
+use crate::{CHECKS_OLD_ROWS, Keyed, Node, OldRows, Operator, Plan, Table, UnknownRows};
 
 type Columns = BTreeSet<usize>;
 
@@ -512,7 +512,8 @@ impl Rewrite<'_> {
                         .iter()
                         .all(|column| demand.exact.contains(column))));
         let is_copied = demand.takes_upserts && table.is_declared_key(&demand.exact);
-        if suffices || is_copied {
+        let is_checked = demand.is_stateful && table.options.get(CHECKS_OLD_ROWS).is_some();
+        if (suffices || is_copied) && !is_checked {
             return node;
         }
 
@@ -525,7 +526,15 @@ impl Rewrite<'_> {
             }
         }
         let used = self.builder.add_after(node, Operator::Project(exprs));
-        self.old_rows(used, &key, is_unique, demand)
+        let stored = self.old_rows(used, &key, is_unique, demand);
+        if let Operator::Keyed {
+            logic: Keyed::OldRows(old_rows),
+            ..
+        } = &mut self.builder.nodes[stored].operator
+        {
+            old_rows.is_checked = is_checked;
+        }
+        stored
     }
 
     fn old_rows(&mut self, input: usize, key: &Columns, is_unique: bool, demand: &Demand) -> usize {
@@ -553,6 +562,7 @@ impl Rewrite<'_> {
                 follows_source,
                 is_grouped,
                 unknown,
+                is_checked: false,
             }),
             ttl_ms,
         };

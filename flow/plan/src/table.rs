@@ -45,6 +45,10 @@ pub struct Column {
     pub metadata: Option<String>,
 }
 
+/// The option of a table without a key whose events come from elsewhere. They tell its current rows only
+/// if each old row is one that the topic has.
+pub const CHECKS_OLD_ROWS: &str = "scan.checks-old-rows";
+
 impl Table {
     /// Whether these columns are its primary key, with or without the names of its shards.
     pub fn is_declared_key(&self, columns: &BTreeSet<usize>) -> bool {

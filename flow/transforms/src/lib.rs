@@ -21,7 +21,7 @@ pub struct Transform(Kind);
 
 /// A built-in transform with its parsed parameters.
 enum Kind {
-    Jolt(fluvio_jolt::TransformSpec),
+    Jolt(jolt::Jolt),
     JsonSql(json_sql::Mapping),
     RegexFilter(regex::bytes::Regex),
     ArrayMap,
@@ -54,7 +54,7 @@ impl Transform {
         };
         let (kind, known): (_, &[&str]) = match name {
             "jolt" => (
-                Kind::Jolt(jolt::parse(nested("spec", required("spec")?)?)?),
+                Kind::Jolt(jolt::Jolt::parse(nested("spec", required("spec")?)?)?),
                 &["spec"],
             ),
             "json-sql" => {
@@ -99,8 +99,7 @@ impl Transform {
                 return Ok(elements.into_iter().map(json::compact).collect());
             }
             Kind::JsonSql(mapping) => return Ok(vec![mapping.apply(&json::decode(value)?)?]),
-            Kind::Jolt(spec) => fluvio_jolt::transform(json::parse(&json::decode(value)?)?, spec)
-                .map_err(|cause| cause.to_string())?,
+            Kind::Jolt(spec) => spec.apply(json::parse(&json::decode(value)?)?)?,
             Kind::Csv(dialect) => dialect.read(value)?,
             Kind::Xml => xml_json::read(&text::decode_xml(value)?)?,
             Kind::Rss => read_feed(&text::decode_xml(value)?)?,

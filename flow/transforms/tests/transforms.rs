@@ -129,6 +129,31 @@ fn jolt_keeps_the_last_digit_of_a_double() {
 }
 
 #[test]
+fn jolt_removes_by_wildcards_and_in_arrays() {
+    let input = r#"{"card_no":1,"user":{"card":2,"n":3},"items":[{"card":4},{"n":5}]}"#;
+    let remove = |spec| {
+        apply(
+            "jolt",
+            json!({"spec": [{"operation": "remove", "spec": spec}]}),
+            input,
+        )
+    };
+    for (spec, gone) in [
+        (json!({"items": {"*": {"card": ""}}}), r#""card":4"#),
+        (json!({"items": {"0": ""}}), r#"{"card":4},"#),
+        (json!({"u*": {"card": ""}}), r#""card":2,"#),
+        (json!({"user": {"*": ""}}), r#""card":2,"n":3"#),
+        (json!({"user": {"n|card": ""}}), r#""card":2,"n":3"#),
+        (json!({"card_*": ""}), r#""card_no":1,"#),
+    ] {
+        assert_eq!(remove(spec), Ok(input.replace(gone, "")));
+    }
+    let error = remove(json!({"items": {"card": ""}})).unwrap_err();
+    assert!(error.contains(r#"write {"*": {"card""#), "{error}");
+    assert!(remove(json!({"user": ["card"]})).is_err());
+}
+
+#[test]
 fn jolt_reshapes_and_the_regex_filters() {
     let spec = json!([{"operation": "shift", "spec": {"a": "b.c"}}, {"operation": "default", "spec": {"d": 1}}]);
     let reshaped = apply(

@@ -242,6 +242,7 @@ pub(crate) fn create(plan: &Plan, index: usize, ties: Ties) -> Box<dyn Logic> {
         }),
         Keyed::OldRows(plan) => Box::new(old_rows::ManyRows {
             unknown: plan.unknown,
+            is_checked: plan.is_checked,
         }),
         Keyed::During(_) => Box::new(during::During { retracts }),
         Keyed::Sort(time, order) => Box::new(sort::Sort {

@@ -84,6 +84,7 @@ impl Logic for OneRow {
 /// The operator that remembers all rows of a key that is not unique.
 pub(super) struct ManyRows {
     pub(super) unknown: UnknownRows,
+    pub(super) is_checked: bool,
 }
 
 impl Logic for ManyRows {
@@ -96,6 +97,12 @@ impl Logic for ManyRows {
             scope.emit(row.kind, old);
         } else if self.unknown != UnknownRows::NeverAdded {
             scope.output.push(row);
+        } else if self.is_checked {
+            return Err(
+                "an event without a key changes or deletes a row that its topic lacks; capture the table into a new topic, \
+                 with a primary key or with whole old rows, as with REPLICA IDENTITY FULL"
+                    .to_owned(),
+            );
         }
         Ok(())
     }

@@ -7,8 +7,8 @@ use flow_connector_api::source_host::{CapturedTable, SOURCE_TYPES_HEADER};
 use flow_format::json::{outline, parse_record};
 use flow_format::wrapped::{TYPES_HEADER, fields_of_header, fields_of_schema};
 use flow_model::{DataType, Field, Options, SourceType};
-use flow_plan::{Column, Table};
-use flow_sql::KEY_COLUMN;
+use flow_plan::{CHECKS_OLD_ROWS, Column, Table};
+use flow_sql::{KEY_COLUMN, ROW_PER_RECORD};
 use serde_json::Value as Json;
 use thalweg_model::batch::Record;
 
@@ -199,6 +199,15 @@ impl Newest {
 
     /// Derives the typed table from the table that has a row for each record.
     pub(super) fn typed_table(&self, records: &Table) -> Option<Table> {
+        let mut table = self.table_inside(records)?;
+        let has_events = table.options.get(ROW_PER_RECORD).is_none();
+        if has_events && table.primary_key.is_empty() && !self.is_captured() {
+            table.options.set(CHECKS_OLD_ROWS, "true");
+        }
+        Some(table)
+    }
+
+    fn table_inside(&self, records: &Table) -> Option<Table> {
         let outer = Vec::from_iter(records.columns.iter().map(Column::field));
         if let Some(url) = records.options.get("value.avro-confluent.url") {
             members(&outer, "before").filter(|_| outer.iter().any(|it| it.name == "op"))?;

@@ -106,6 +106,8 @@ impl KafkaTable {
                 .choice(key, &["exactly-once", "at-least-once", "none"])
                 .map(|choice| choice == "exactly-once")
         };
+        // Only the planner uses it.
+        options.flag(flow_plan::CHECKS_OLD_ROWS, false)?;
         Ok(Self {
             cluster: any_cluster_config(options)?,
             layout: Layout::parse(table, is_upsert)?,

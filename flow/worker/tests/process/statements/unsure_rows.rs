@@ -3,7 +3,7 @@
 use super::Cluster;
 
 #[test]
-fn events_without_keys_give_the_same_rows_to_all_queries_or_none() {
+fn events_without_keys_give_the_same_rows_to_all_queries_and_views_or_none() {
     let cluster = Cluster::start("");
     let inserts = [
         r#"{"before":null,"after":{"id":1,"v":10},"op":"c"}"#,
@@ -43,6 +43,21 @@ fn events_without_keys_give_the_same_rows_to_all_queries_or_none() {
             }
         }
         cluster.becomes(&format!("SELECT count(*) FROM topics.{topic}"), "4\n");
+
+        cluster.view(
+            &format!("{topic}_count"),
+            &format!("SELECT count(*) AS n FROM {topic}"),
+        );
+        match expected {
+            Some(rows) => cluster.has(&format!("{topic}_count"), rows[0]),
+            None => {
+                let state = cluster.flow(&format!("describe {topic}_count")).succeeds();
+                assert!(
+                    state.contains("failed") && state.contains("REPLICA IDENTITY FULL"),
+                    "{state}"
+                );
+            }
+        }
     }
 }
 
