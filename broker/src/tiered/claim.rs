@@ -3,6 +3,8 @@
 //! Once per task interval, an owner increases a counter in its data directory, and then in the object
 //! `claims/DIRECTORY_ID`. A snapshot keeps the count at which it was taken, say 7. If the object has 8 or
 //! more, or gets there within two intervals, the original has gone on without it.
+//!
+//! Two identical directories can start at the same time. The steps are random, so one then falls behind.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -20,7 +22,11 @@ use super::ownership::COUNTER;
 use super::threads::Threads;
 use super::{TierError, Tiered};
 use crate::limits::TIER_CLAIM_MARGIN;
+use crate::random::random_uuid;
 use crate::storage::small_file;
+
+/// The first step of a new owner, which puts it ahead of a former one that still runs.
+const FIRST_STEP: u64 = 1 << 40;
 
 /// Both copies of a directory's count. Its methods block.
 #[derive(Debug)]
@@ -60,14 +66,23 @@ impl Counts {
         }
     }
 
-    /// The file comes first, so that not even a power loss leaves the original behind the bucket.
-    fn increase(&self) -> Result<u64, TierError> {
-        let count = self.own()?.saturating_add(1);
-        let bytes = count.to_be_bytes();
+    /// Increases the count, unless it is behind that of the bucket. Returns whether it has done so.
+    fn increase(&self) -> Result<bool, TierError> {
+        let own = self.own()?;
+        if self.in_bucket()? > own {
+            return Ok(false);
+        }
+        let [.., high, low] = *random_uuid().as_bytes();
+        let step = match self.file.exists() {
+            true => 1 + u64::from(u16::from_be_bytes([high, low])),
+            false => FIRST_STEP,
+        };
+        // The file comes first, so that not even a power loss leaves the original behind the bucket.
+        let bytes = own.saturating_add(step).to_be_bytes();
         small_file::replace(&self.file, &bytes).map_err(|it| self.unusable(&it))?;
         let content = (&mut &bytes[..] as _, 8, &*sha256(&bytes));
         self.bucket.store(&self.object, content, &bytes)?;
-        Ok(count)
+        Ok(true)
     }
 }
 
@@ -91,7 +106,10 @@ impl Claim {
         }
     }
 
-    async fn run(&self, step: fn(&Counts) -> Result<u64, TierError>) -> Result<u64, TierError> {
+    async fn run<T: Send + 'static>(
+        &self,
+        step: fn(&Counts) -> Result<T, TierError>,
+    ) -> Result<T, TierError> {
         let counts = Arc::clone(&self.counts);
         self.thread.run(move || step(&counts)).await?
     }
@@ -139,12 +157,23 @@ impl Tiered {
 pub(super) async fn counting_loop(tiered: Rc<Tiered>) {
     loop {
         sleep(tiered.config.tier_interval()).await;
-        if let Some(claim) = tiered.claim()
-            && tiered.ownership.require().is_ok()
-            && let Err(error) = claim.run(Counts::increase).await
-        {
+        let Some(claim) = tiered
+            .claim()
+            .filter(|_| tiered.ownership.require().is_ok())
+        else {
+            continue;
+        };
+        match claim.run(Counts::increase).await {
+            Ok(true) => {}
+            Ok(false) => {
+                if let Err(error) = tiered.ownership.renounce() {
+                    tiered
+                        .claim_errors
+                        .warn("another node has claimed the bucket", &error);
+                }
+            }
             // Uploads and deletions report an outage of the bucket.
-            tracing::debug!("cannot renew the claim on the bucket: {error}");
+            Err(error) => tracing::debug!("cannot renew the claim on the bucket: {error}"),
         }
     }
 }

@@ -14,8 +14,7 @@ const MARKER: &str = "tiered-owner";
 /// The count of the claim. A new owner has no such file, and continues with the bucket's count.
 pub(super) const COUNTER: &str = "tiered-claim";
 
-/// Whether a data directory may upload and delete objects. Once it may, that holds until the
-/// process ends.
+/// Whether a data directory may upload and delete objects.
 #[derive(Debug)]
 pub(super) struct Ownership {
     data: PathBuf,
@@ -43,6 +42,7 @@ impl Ownership {
     /// Makes this directory a copy for good, so that it does not take over while its original
     /// restarts. The error says so.
     pub(super) fn renounce(&self) -> Result<(), TierError> {
+        self.is_owner.set(false);
         let marker = self.data.join(MARKER);
         let emptied = File::create(&marker).and_then(|file| file.sync_all());
         emptied.map_err(|error| TierError::Marker(format!("{}: {error}", marker.display())))?;

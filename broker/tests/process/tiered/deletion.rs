@@ -320,6 +320,28 @@ fn a_volume_snapshot_of_a_stopped_original_only_reads_the_bucket_until_made_owne
 }
 
 #[test]
+fn of_two_identical_directories_that_start_together_one_becomes_the_copy() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    let broker = start(&dir, &bucket);
+    assert_eq!(create(&mut broker.connect(), SMALL), 0);
+    upload(&mut broker.connect(), 0, 80);
+    assert!(eventually(|| bucket.claim().is_some()));
+    let copy = snapshot_of(&broker, &dir);
+    broker.kill();
+    fs::copy(
+        dir.path().join("tiered-claim"),
+        copy.path().join("tiered-claim"),
+    )
+    .unwrap();
+
+    let nodes = [start(&dir, &bucket), start(&copy, &bucket)];
+    let is_copy = |node: &&Broker| node.log().contains("this data directory is a copy");
+    assert!(eventually(|| nodes.iter().any(|it| is_copy(&it))));
+    let owner = nodes.iter().find(|it| !is_copy(it)).unwrap();
+    upload(&mut owner.connect(), 80, 120);
+}
+
+#[test]
 fn a_volume_snapshot_beside_its_original_only_reads_the_bucket() {
     let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
     let broker = start(&dir, &bucket);
