@@ -218,11 +218,12 @@ fn jq_reads_a_union_with_or_without_its_branch_and_keeps_the_branch() {
     let schema = format!(
         r#"{{"type": "record", "name": "All", "fields": [
         {{"name": "u", "type": ["null", "string", "int", "long"]}},
+        {{"name": "long", "type": ["string", "long"]}},
         {{"name": "e", "type": [{AVRO}, {refund}]}},
         {{"name": "all", "type": {{"type": "array", "items": ["Order", "Refund"]}}}}]}}"#
     );
     register(&broker, "t", "AVRO", &schema);
-    let rest = r#""e":{"Refund":{"n":1,"card":"41"}},"all":[{"Refund":{"n":2,"card":"55"}}]}"#;
+    let rest = r#""long":{"long":3},"e":{"Refund":{"n":1,"card":"41"}},"all":[{"Refund":{"n":2,"card":"55"}}]}"#;
     let [text, number] =
         [r#"{"string":"x"}"#, r#"{"long":7}"#].map(|u| format!("{{\"u\":{u},{rest}\n"));
     let both = format!("{text}{number}");
@@ -239,7 +240,13 @@ fn jq_reads_a_union_with_or_without_its_branch_and_keeps_the_branch() {
 
     for (filter, expected) in [
         (r#"select(.u != "x")"#, number.clone()),
+        ("select(.u == 7 and .long > 0)", number.clone()),
+        ("select(.u.long == 7 and .long == 3)", number.clone()),
         (r#"select(.u.string != "x")"#, number),
+        (
+            r#"if getpath(["e", "Refund"]) then setpath(["e", "Refund", "card"]; "*") else . end"#,
+            both.replace("41", "*"),
+        ),
         (r#"select(.u | type == "string")"#, text),
         ("(.u | numbers) += 1", both.replace('7', "8")),
         (r#".e.card = "*""#, both.replace("41", "*")),
@@ -253,6 +260,23 @@ fn jq_reads_a_union_with_or_without_its_branch_and_keeps_the_branch() {
     let ambiguous = r#"produce.transforms=jq(filter: '.all = [{n: 3, card: "*"}]')"#;
     let error = run(&broker, &["topic", "alter", "t", "--set", ambiguous], b"").stderr;
     assert!(error.contains("name the branch in the path"), "{error}");
+}
+
+#[test]
+fn jq_rejects_an_envelope_whose_payload_it_would_miss() {
+    let (broker, _data) = single_node();
+    let config =
+        r#"produce.transforms=jq(filter: 'with_entries(select(.key | test("card") | not))')"#;
+    run_ok(&broker, &["topic", "create", "t", "--config", config], b"");
+    run_ok(&broker, &["produce", "t"], br#"{"n":1,"card":"41"}"#);
+    let error = run(
+        &broker,
+        &["produce", "t"],
+        br#"{"schema":{},"payload":{"card":"41"}}"#,
+    )
+    .stderr;
+    assert!(error.contains("begin the paths with .payload"), "{error}");
+    assert_eq!(cli(&broker, "consume t --from-beginning"), "{\"n\":1}\n");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::format::{Import, Parsed, Style};
 use crate::jackson;
 use crate::json::Json;
 use crate::limits::RECORD_TEXT_BYTES_MAX;
-use crate::outline::{FieldError, Follow, Located, Outline, Relatives, Segment};
+use crate::outline::{FieldError, Follow, Form, Located, Outline, Relatives, Segment};
 use crate::parsing::invalid;
 use crate::schema::Version;
 use crate::state::Registry;
@@ -221,13 +221,13 @@ impl Codec {
         })
     }
 
-    /// Removes those wrappers from a JSON form, except in unions with a branch that is `kept`. With
+    /// Removes those wrappers from a JSON form, except in the unions at the `kept` places. With
     /// a `changed` form of that result, it restores them there instead.
     pub fn convert_unions(
         &self,
         json: &[u8],
         changed: Option<&[u8]>,
-        kept: &[&str],
+        kept: &[String],
     ) -> Checked<Vec<u8>> {
         let Parsed::Avro(schema) = &*self.parsed else {
             return Ok(changed.unwrap_or(json).to_vec());
@@ -314,9 +314,10 @@ impl Codec {
         message: usize,
         path: &[Segment],
         follow: Follow,
+        form: Form<'_>,
     ) -> std::result::Result<Located, FieldError> {
         self.outline()
-            .locate(message, &self.relatives, path, follow)
+            .locate(message, &self.relatives, path, follow, form)
     }
 
     /// Adds the fields that a JSON form lacks and its message requires, with blank values.

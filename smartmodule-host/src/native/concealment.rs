@@ -4,13 +4,14 @@
 use std::borrow::Cow;
 
 use super::mask::Mask;
-use super::{Native, Operation, keep};
+use super::program::Program;
+use super::{Native, Operation, json, keep};
 use crate::chain::{Chain, Step};
 use crate::fault::Cause;
 use crate::inspect::Kind;
 use crate::item::Item;
 use crate::reason::Reason;
-use crate::schemas::{Bindings, Content, Frame, SchemaReader, Typed};
+use crate::schemas::{Bindings, Content, Frame, SchemaReader, Segment, Typed};
 
 /// What a step does to the content of a value.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -145,6 +146,35 @@ fn concealed_value(
     }))
 }
 
+/// Masks the fields that a program hides. A record is often rejected for its shape, so
+/// `.items[].card` also masks `.items.card`, and a `card` that is only elsewhere is an error.
+fn mask_hidden(
+    program: &Program,
+    value: &[u8],
+    wrappers: &[String],
+) -> Result<Option<Vec<u8>>, Reason> {
+    let (mut paths, text) = (Vec::new(), String::from_utf8_lossy(value));
+    for path in program.hidden() {
+        let first = paths.len();
+        paths.push(path.clone());
+        let Some(name) = path.last().and_then(Segment::name) else {
+            continue;
+        };
+        paths.push(
+            path.iter()
+                .filter(|it| it.name().is_some())
+                .cloned()
+                .collect(),
+        );
+        let mut is_found = false;
+        json::each_field(value, &paths[first..], wrappers, |_| is_found = true)?;
+        if !is_found && text.contains(&format!("\"{name}\"")) {
+            return Err(Reason::plain("a hidden field is in another place"));
+        }
+    }
+    Mask::default().apply(value, &paths, wrappers)
+}
+
 impl Native {
     /// Hides the step's fields in a JSON form. Those of a program are masked.
     fn hide(&self, json: Vec<u8>, typed: Option<&Typed<'_>>) -> Result<Vec<u8>, Reason> {
@@ -161,10 +191,7 @@ impl Native {
                         .unwrap_or(kept),
                 )
             }
-            Operation::Isolated(step) => {
-                let hidden = Vec::from_iter(step.program.hidden().cloned());
-                Mask::default().apply(&json, &hidden, wrappers)?
-            }
+            Operation::Isolated(step) => mask_hidden(&step.program, &json, wrappers)?,
             Operation::FilterJson { .. }
             | Operation::FilterKey(_)
             | Operation::FilterHeader { .. }

@@ -18,7 +18,7 @@ use jaq_core::ops::{Cmp, Math};
 use jaq_core::path::{Opt, Part};
 
 use super::path::Field;
-use super::program::{Access, Program, Use};
+use super::program::{Access, Naming, Program, Use, words};
 use crate::schemas::{Path, Segment};
 
 type Term<'t> = jaq_core::load::parse::Term<&'t str>;
@@ -85,6 +85,8 @@ struct Place {
     is_untraced: bool,
     /// A `?` follows its last name.
     is_optional: bool,
+    /// The names of its members are compared in another case, or as a part of a longer text.
+    has_altered_keys: bool,
 }
 
 impl Place {
@@ -105,6 +107,7 @@ impl Place {
     fn child(&self, segment: Segment) -> Self {
         let mut child = self.clone();
         child.is_optional &= segment.name().is_none();
+        child.has_altered_keys = false;
         child.path.push(segment);
         child
     }
@@ -181,6 +184,41 @@ fn places(shapes: &[Shape]) -> impl Iterator<Item = &Place> {
     })
 }
 
+fn keyed(shapes: &[Shape]) -> impl Iterator<Item = &Place> {
+    shapes.iter().filter_map(|shape| match shape {
+        Shape::Key(place) => Some(place),
+        _ => None,
+    })
+}
+
+/// The names of the members of the objects that are written in the filter.
+fn member_names(shapes: &[Shape]) -> Shapes {
+    let members = shapes.iter().flat_map(|shape| match shape {
+        Shape::Object(members) => &members[..],
+        _ => &[],
+    });
+    let names = members.map(|(name, _)| Shape::Literal(Segment::Name(name.clone())));
+    names.take(STEPS_MAX + 1).collect()
+}
+
+/// Blanks the escapes, classes and optional characters of a pattern: `\bemails?` needs only `email`.
+fn required_text(pattern: &str) -> String {
+    let (mut text, mut characters) = (String::new(), pattern.chars());
+    while let Some(character) = characters.next() {
+        let _left_out = match character {
+            '\\' => characters.next(),
+            '[' => characters.find(|it| *it == ']'),
+            '?' | '*' | '{' => text.pop(),
+            _ => {
+                text.push(character);
+                continue;
+            }
+        };
+        text.push(' ');
+    }
+    text
+}
+
 fn array(elements: Shapes) -> Shapes {
     vec![Shape::Array(elements.into())]
 }
@@ -231,10 +269,28 @@ impl Tracer {
     }
 
     fn note(&mut self, place: &Place, how: Use) {
+        self.note_as(place, how, Naming::Whole);
+    }
+
+    /// Notes the words of a pattern with which the names of an object's members are tested.
+    fn note_words(&mut self, object: &Place, pattern: &str, ignores_case: bool) {
+        let naming = if ignores_case || object.has_altered_keys {
+            Naming::PartInAnyCase
+        } else {
+            Naming::Part
+        };
+        for word in words(pattern) {
+            let mut place = object.child(Segment::Name(word.to_owned()));
+            place.is_optional = true;
+            self.note_as(&place, Use::Hides, naming);
+        }
+    }
+
+    fn note_as(&mut self, place: &Place, how: Use, naming: Naming) {
         let is_change = how != Use::Reads;
         self.hides_unknown |= is_change && (place.gap.is_some() || place.path.is_empty());
         self.steps += 1 + self.written.len() / 16 + place.path.len();
-        if place.path.is_empty() || (place.is_untraced && !is_change) || self.steps > STEPS_MAX {
+        if place.path.is_empty() || self.steps > STEPS_MAX {
             return;
         }
         let own = self.written.iter().find(|(path, is_made)| {
@@ -243,6 +299,7 @@ impl Tracer {
         self.accesses.push(Access {
             field: place.field(),
             how,
+            naming,
             is_untraced: place.is_untraced,
             within_own: own.map(|(path, _)| path.clone()),
         });
@@ -315,7 +372,10 @@ impl Tracer {
             if let (Shape::Key(place), Shape::Literal(name))
             | (Shape::Literal(name), Shape::Key(place)) = pair
             {
-                self.note(&place.child(name.clone()), Use::Hides);
+                match name.name().filter(|_| place.has_altered_keys) {
+                    Some(text) => self.note_words(place, text, true),
+                    None => self.note(&place.child(name.clone()), Use::Hides),
+                }
             }
         }
     }
@@ -599,7 +659,8 @@ impl Tracer {
                 _ => {}
             }
         }
-        self.builtin(name, arguments, input, scope)
+        self.on_keys(name, arguments, input, scope)
+            .unwrap_or_else(|| self.builtin(name, arguments, input, scope))
     }
 
     /// The places that these arrays of keys, or results of `path(…)`, lead to.
@@ -610,11 +671,71 @@ impl Tracer {
                 found.push(path.clone());
                 continue;
             };
+            // A result of `paths` leads to any depth.
+            if let [Shape::Key(place @ Place { gap: Some(_), .. })] = &keys[..] {
+                found.push(Shape::Place(place.clone()));
+                continue;
+            }
             found.extend(keys.iter().fold(input.to_vec(), |shapes, key| {
                 self.members(&shapes, std::slice::from_ref(key))
             }));
         }
         found
+    }
+
+    /// Applies a function that tests or alters the name of a member, if this is one.
+    fn on_keys<'t>(
+        &mut self,
+        name: &str,
+        arguments: &'t [Term<'t>],
+        input: &[Shape],
+        scope: &Scope<'t>,
+    ) -> Option<Shapes> {
+        let elements;
+        let input = if name == "join" {
+            elements = self.children(input, &Segment::Any);
+            &elements
+        } else {
+            input
+        };
+        keyed(input).next()?;
+        match (name, arguments) {
+            ("tostring", []) => return Some(input.to_vec()),
+            ("ascii_downcase" | "ascii_upcase" | "join" | "ltrimstr" | "rtrimstr", _) => {
+                let altered = keyed(input).map(|it| Place {
+                    has_altered_keys: true,
+                    ..it.clone()
+                });
+                return Some(altered.map(Shape::Key).collect());
+            }
+            ("in", [object]) => {
+                let object = self.run(object, input, scope);
+                self.compare(input, &member_names(&object));
+            }
+            (
+                "test" | "match" | "contains" | "startswith" | "endswith" | "inside" | "index",
+                [pattern, flags @ ..],
+            ) => {
+                for pattern in self.run(pattern, input, scope) {
+                    let Shape::Literal(Segment::Name(mut text)) = pattern else {
+                        continue;
+                    };
+                    let ignores_case = !flags.is_empty() || text.contains("(?i");
+                    if matches!(name, "test" | "match") {
+                        text = required_text(&text);
+                    }
+                    for object in keyed(input) {
+                        self.steps += 1 + text.len() / 32;
+                        if self.steps > STEPS_MAX {
+                            return Some(Vec::new());
+                        }
+                        self.note_words(object, &text, ignores_case);
+                    }
+                }
+            }
+            _ => return None,
+        }
+        Some(Vec::new())
     }
 
     fn builtin<'t>(
@@ -660,6 +781,7 @@ impl Tracer {
             }
             ("has", [key]) => {
                 let keys = self.run(key, input, scope);
+                self.compare(&member_names(input), &keys);
                 let members = self.members(input, &keys);
                 self.read(members);
                 return Vec::new();
@@ -685,6 +807,12 @@ impl Tracer {
             ("with_entries", [inner]) => drop(self.run(inner, &each(Shape::Entry), scope)),
             ("walk", [inner]) => drop(self.run(inner, &each(below), scope)),
             ("recurse", []) => return each(below),
+            ("paths" | "leaf_paths", _) => {
+                for inner in arguments {
+                    self.run(inner, &each(below), scope);
+                }
+                return array(each(|place| Shape::Key(place.or_below())));
+            }
             ("to_entries", []) => return array(each(Shape::Entry)),
             ("keys" | "keys_unsorted", []) => return array(each(Shape::Key)),
             ("from_entries", []) => {

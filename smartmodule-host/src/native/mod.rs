@@ -24,6 +24,7 @@ mod parameters;
 mod path;
 mod predicate;
 mod program;
+mod program_check;
 mod trial;
 
 use std::borrow::Cow;

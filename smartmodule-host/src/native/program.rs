@@ -5,6 +5,8 @@ use serde_json::Value;
 use super::path::Field;
 use crate::schemas::{Path, Segment};
 
+const ACCESSES_MAX: usize = 1_000;
+
 /// What a program does with a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Use {
@@ -15,11 +17,43 @@ pub(super) enum Use {
     Assigns,
 }
 
+/// How the last name of a path stands for fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Naming {
+    Whole,
+    /// It is a word of a pattern, and stands for the names that contain it.
+    Part,
+    /// The same in upper or lower case.
+    #[cfg_attr(
+        not(feature = "jq"),
+        expect(dead_code, reason = "only jq changes the case")
+    )]
+    PartInAnyCase,
+}
+
+impl Naming {
+    pub(super) fn matches(self, name: &str, word: &str) -> bool {
+        match self {
+            Self::Whole => name == word,
+            Self::Part => name.contains(word),
+            Self::PartInAnyCase => name.to_lowercase().contains(&word.to_lowercase()),
+        }
+    }
+}
+
+/// The words of a pattern that are long enough to tell which field they mean.
+pub(super) fn words(pattern: &str) -> impl Iterator<Item = &str> {
+    let all = pattern.split(|it: char| !it.is_alphanumeric() && it != '_');
+    all.map(|it| it.trim_matches('_'))
+        .filter(|it| it.len() >= 2)
+}
+
 /// One use of a field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Access {
     pub(super) field: Field,
     pub(super) how: Use,
+    pub(super) naming: Naming,
     /// The path starts at a value whose place in the record is not known.
     pub(super) is_untraced: bool,
     /// The beginning of the path, if the program itself has set a value there.
@@ -40,7 +74,6 @@ impl Program {
     /// Leaves out repetitions, because the fields are looked up for each batch.
     #[cfg(feature = "jq")]
     pub(super) fn new(all: Vec<Access>, is_complete: bool) -> Option<Self> {
-        const ACCESSES_MAX: usize = 1_000;
         let mut accesses = Vec::new();
         for access in all {
             if !accesses.contains(&access) {
@@ -62,43 +95,59 @@ impl Program {
         let Ok(operations) = serde_json::from_str::<Vec<Value>>(spec) else {
             return program;
         };
+        program.is_complete = true;
         for operation in &operations {
             match operation["operation"].as_str() {
                 Some("remove") => program.add_removed(&operation["spec"], &[]),
                 Some("default") => {}
-                _ => return program,
+                _ => {
+                    program.is_complete = false;
+                    break;
+                }
             }
         }
-        program.is_complete = true;
         program
     }
 
     fn add_removed(&mut self, spec: &Value, prefix: &[&str]) {
-        for (name, inner) in spec.as_object().into_iter().flatten() {
-            let names = [prefix, &[name.as_str()]].concat();
-            if inner.is_object() {
-                self.add_removed(inner, &names);
-                continue;
+        for (key, inner) in spec.as_object().into_iter().flatten() {
+            // Alternatives on several levels multiply.
+            if self.accesses.len() > ACCESSES_MAX {
+                (self.is_too_long, self.is_complete) = (true, false);
+                return;
             }
-            let path = names.iter().map(|it| {
-                if *it == "*" {
-                    Segment::Any
+            for name in key.split('|') {
+                let is_pattern = name.contains('*') && name != "*";
+                self.is_complete &= !is_pattern;
+                if inner.as_object().is_some_and(|it| !it.is_empty()) {
+                    self.add_removed(inner, &[prefix, &[name]].concat());
+                } else if is_pattern && words(name).next().is_some() {
+                    words(name).for_each(|it| self.add(&[prefix, &[it]].concat(), Naming::Part));
                 } else {
-                    Segment::Name((*it).to_owned())
+                    self.add(&[prefix, &[name]].concat(), Naming::Whole);
                 }
-            });
-            let field = Field {
-                text: names.join("."),
-                readings: vec![path.collect()],
-                is_optional: false,
-            };
-            self.accesses.push(Access {
-                field,
-                how: Use::Hides,
-                is_untraced: false,
-                within_own: None,
-            });
+            }
         }
+    }
+
+    fn add(&mut self, names: &[&str], naming: Naming) {
+        let path = names.iter().map(|name| match name.parse() {
+            Ok(index) => Segment::Index(index),
+            Err(_) if name.contains('*') => Segment::Any,
+            Err(_) => Segment::Name((*name).to_owned()),
+        });
+        let field = Field {
+            text: names.join("."),
+            readings: vec![path.collect()],
+            is_optional: naming != Naming::Whole,
+        };
+        self.accesses.push(Access {
+            field,
+            how: Use::Hides,
+            naming,
+            is_untraced: false,
+            within_own: None,
+        });
     }
 
     /// The paths whose values do not reach its result.

@@ -19,6 +19,17 @@ pub type Path = Vec<Segment>;
 /// Changes the values at a path of a JSON text. It returns `None` if nothing changes.
 pub type Change<'a> = &'a dyn Fn(&[u8], &[Segment]) -> Result<Option<Vec<u8>>, String>;
 
+/// The JSON to which a path is applied.
+#[derive(Clone, Copy, Debug)]
+pub enum Form<'a> {
+    /// A path may leave out the elements of arrays and the branches of unions.
+    Any,
+    /// What decoding gives.
+    Wrapped,
+    /// Only the unions at these [places](Located::unions) have their wrappers.
+    Bare(&'a [String]),
+}
+
 /// What a field holds in the JSON form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValueKind {
@@ -46,6 +57,10 @@ pub struct Located {
     pub renamed: Vec<Path>,
     /// The paths under which a Protobuf record may still carry the field as an unknown one.
     pub retired: Vec<Path>,
+    /// The names of the fields of the records at which the path ends.
+    pub members: Vec<String>,
+    /// The places of the unions whose branch the path names.
+    pub unions: Vec<String>,
 }
 
 /// Why a path cannot be used with a schema.
@@ -55,8 +70,8 @@ pub struct MissingField {
     pub text: String,
     /// Whether no version of the schema has this field.
     pub is_unknown: bool,
-    /// Whether another field's name differs from it by no more than a typo.
-    pub is_near: bool,
+    /// The dotted paths of fields that differ from it by no more than a typo, or only by their place.
+    pub near: Vec<String>,
     /// Whether other versions have it, and another field may have replaced it.
     pub is_lost: bool,
 }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 #[cfg(feature = "schemas")]
 pub use thalweg_registry::{Codec, Part, Relatives, SchemaId};
 
-pub use self::fields::{Change, Located, MissingField, Path, Segment, ValueKind};
+pub use self::fields::{Change, Form, Located, MissingField, Path, Segment, ValueKind};
 pub use self::frame::{Frame, SchemaRef};
 pub(crate) use self::reader::{Bindings, Content, SchemaReader, Typed};
 
@@ -64,7 +64,13 @@ pub trait Schema: Debug + Send + Sync {
     ///
     /// # Errors
     /// The message lacks the field, and may have it under a name that is not known.
-    fn find(&self, message: usize, path: &[Segment], hides: bool) -> Result<Located, MissingField>;
+    fn find(
+        &self,
+        message: usize,
+        path: &[Segment],
+        hides: bool,
+        form: Form<'_>,
+    ) -> Result<Located, MissingField>;
 
     /// Adds the fields that a JSON form lacks and its message requires, with blank values.
     ///
@@ -75,7 +81,7 @@ pub trait Schema: Debug + Send + Sync {
     /// The sorted names of the members that only wrap a value, and which a path may leave out.
     fn wrappers(&self) -> &[String];
 
-    /// Removes the wrappers from a JSON form, except in unions with a branch that is `kept`. With a
+    /// Removes the wrappers from a JSON form, except in the unions at the `kept` places. With a
     /// `changed` form of that result, it restores them there instead.
     ///
     /// # Errors
@@ -84,7 +90,7 @@ pub trait Schema: Debug + Send + Sync {
         &self,
         json: &[u8],
         changed: Option<&[u8]>,
-        kept: &[&str],
+        kept: &[String],
     ) -> Result<Vec<u8>, String>;
 }
 

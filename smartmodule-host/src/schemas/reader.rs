@@ -19,8 +19,8 @@ pub(crate) struct SchemaReader {
     renewed: BTreeSet<SchemaRef>,
 }
 
-/// A step's paths in one message of a schema, or why the step cannot work with it.
-type Binding = Result<Rc<[Path]>, String>;
+/// A step's paths and unions in one message of a schema, or why the step cannot work with it.
+type Binding = Result<(Rc<[Path]>, Rc<[String]>), String>;
 
 /// A step, and its bindings to the schemas and messages of one batch.
 pub(crate) struct Bindings<'n> {
@@ -51,6 +51,8 @@ pub(crate) struct Typed<'a> {
     pub(crate) schema: Arc<dyn Schema>,
     /// Where this schema has the step's fields.
     pub(crate) paths: Rc<[Path]>,
+    /// The places of the unions whose branch a `jq` filter names.
+    pub(crate) unions: Rc<[String]>,
     frame: Frame<'a>,
     message: usize,
 }
@@ -106,12 +108,16 @@ impl SchemaReader {
                 self.renewed.insert(frame.schema);
                 paths = bindings.step.bind(&*schema, message);
             }
-            bindings.known.insert(key, paths.map(Rc::from));
+            let unions = bindings.step.named_unions(&*schema, message);
+            bindings
+                .known
+                .insert(key, paths.map(|it| (it.into(), unions.into())));
         }
         Ok(match &bindings.known[&key] {
-            Ok(paths) => Content::Typed(Typed {
+            Ok((paths, unions)) => Content::Typed(Typed {
                 schema,
                 paths: Rc::clone(paths),
+                unions: Rc::clone(unions),
                 frame,
                 message,
             }),

@@ -3,7 +3,9 @@
 use thalweg_registry::{self as registry, Codec, FieldError, Follow, Framed, Part, SchemaId};
 
 use super::frame::Id;
-use super::{Change, Frame, Located, MissingField, Path, Schema, SchemaRef, Segment, ValueKind};
+use super::{
+    Change, Form, Frame, Located, MissingField, Path, Schema, SchemaRef, Segment, ValueKind,
+};
 
 impl SchemaRef {
     /// The part of the record that names the schema.
@@ -72,18 +74,37 @@ impl Schema for Codec {
         self.likely_messages()
     }
 
-    fn find(&self, message: usize, path: &[Segment], hides: bool) -> Result<Located, MissingField> {
+    fn find(
+        &self,
+        message: usize,
+        path: &[Segment],
+        hides: bool,
+        form: Form<'_>,
+    ) -> Result<Located, MissingField> {
         let follow = if hides {
             Follow::Always
         } else {
             Follow::IfMissing
         };
-        let located = self.locate(message, &to_registry(path), follow);
+        let form = match form {
+            Form::Any => registry::Form::Any,
+            Form::Wrapped => registry::Form::Wrapped,
+            Form::Bare(kept) => registry::Form::Bare(kept),
+        };
+        let located = self.locate(message, &to_registry(path), follow, form);
         let located = located.map_err(|error| MissingField {
             text: error.to_string(),
             is_unknown: matches!(error, FieldError::Unknown { .. }),
-            is_near: matches!(error, FieldError::Unknown { is_near: true, .. }),
             is_lost: matches!(error, FieldError::Lost { .. }),
+            near: match error {
+                FieldError::Unknown {
+                    nearest,
+                    is_near: true,
+                } => nearest,
+                FieldError::Unknown { .. }
+                | FieldError::Lost { .. }
+                | FieldError::TooComplex(_) => Vec::new(),
+            },
         })?;
         let kinds = located.kinds.iter().map(|kind| match kind {
             registry::ValueKind::Any | registry::ValueKind::Text => ValueKind::Open,
@@ -97,6 +118,8 @@ impl Schema for Codec {
             kinds: kinds.collect(),
             renamed: located.renamed.iter().map(|it| from_registry(it)).collect(),
             retired: located.retired.iter().map(|it| from_registry(it)).collect(),
+            members: located.members.into_iter().collect(),
+            unions: located.unions.into_iter().collect(),
         })
     }
 
@@ -121,7 +144,7 @@ impl Schema for Codec {
         &self,
         json: &[u8],
         changed: Option<&[u8]>,
-        kept: &[&str],
+        kept: &[String],
     ) -> Result<Vec<u8>, String> {
         self.convert_unions(json, changed, kept)
     }

@@ -384,12 +384,16 @@ fn a_dead_letter_lacks_what_a_later_step_would_hide() {
         r#"{"card":"4111","a":NaN}"#,
     );
     let masked = value.replace("4111", "***");
+    let nested = |items: &str| format!(r#"{{"items":{items},"a":"{{\"b\":1}}"}}"#);
     for (later, input, expected) in [
         (jq("select(.n > 1)"), value, value),
         (jq("select(.n > 1)"), broken, broken),
         (jq("del(.card)"), value, &masked),
         (jq("del(.card)"), broken, ""),
         (jq("{id}"), value, ""),
+        (jq("del(.items[].card)"), &nested(value), &nested(&masked)),
+        (jq("del(.items[0].card)"), &nested(value), &nested(&masked)),
+        (jq("del(.items.all[].card)"), &nested(value), ""),
         (native("mask-json", &[("field", "card")]), value, &masked),
         (native("mask-json", &[("field", "card")]), broken, ""),
         (native("keep-json", &[("fields", "id")]), value, "{}"),

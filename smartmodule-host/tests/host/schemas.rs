@@ -326,8 +326,13 @@ fn a_step_is_refused_unless_the_schema_has_its_field() {
             ),
             (
                 "jq",
-                &[("filter", "select(.after.id > 0) | del(.email?)")],
+                &[("filter", "select(.after.id > 0) | del(.phone?)")],
                 "",
+            ),
+            (
+                "jq",
+                &[("filter", "del(.email?)")],
+                "the nearest is after.email",
             ),
             (
                 "jq",
@@ -451,6 +456,34 @@ fn a_jq_filter_is_accepted_only_with_the_right_path_of_what_it_hides() {
             &wrong,
         ),
         (r#".user |= if has("NAME") then .NAME = "" end"#, &wrong),
+        (
+            r#"delpaths([paths | select(.[-1] == "NAME")])"#,
+            &["emial", "postbox"],
+        ),
+        (
+            r#".user |= with_entries(select(.key | in({"NAME": 1}) | not))"#,
+            &wrong,
+        ),
+        // A field that is like no other may be absent here.
+        ("del(.. | .NAME?)", &wrong[..1]),
+        ("del(.user.NAME?)", &wrong[..2]),
+        (".items |= (flatten | map(del(.NAME?)))", &wrong[..1]),
+        (
+            r#".user |= with_entries(select(.key | test("^NAME$") | not))"#,
+            &wrong[..2],
+        ),
+        (
+            r#".user |= with_entries(select(.key | contains("NAME") | not))"#,
+            &wrong[..2],
+        ),
+        (
+            r#".user |= with_entries(select((.key | ascii_downcase) != "NAME"))"#,
+            &wrong[..2],
+        ),
+        (
+            r#"delpaths([paths | select(join(".") == "user.NAME")])"#,
+            &wrong[..1],
+        ),
         // An assignment may add a field.
         (r#".user += {NAME: ""}"#, &wrong[..2]),
         (r#". * {user: {NAME: ""}}"#, &wrong[..2]),
@@ -478,6 +511,10 @@ fn a_jq_filter_is_accepted_only_with_the_right_path_of_what_it_hides() {
     );
     for harmless in [
         "with_entries(select(.value != null))",
+        r#"with_entries(select(.key | test("^_|password|\\braws?") | not))"#,
+        r#".user |= with_entries(select(.key | test("EMAIL"; "i") | not))"#,
+        "del(.user.email, .user.emails?)",
+        "reduce paths(strings) as $p (.; setpath($p; getpath($p) | ascii_downcase))",
         r#"with_entries(select(.value != "ids" and (.key | contains("item") | not)))"#,
         r#"with_entries(.key |= sub("ag"; "rav"))"#,
         r#"setpath(["user", "email"]; "emails")"#,
@@ -493,6 +530,70 @@ fn a_jq_filter_is_accepted_only_with_the_right_path_of_what_it_hides() {
         r#".raw = "\(.user.email) is \(.user.age)" # .emial"#,
     ] {
         assert_eq!(objection(harmless), "", "{harmless}");
+    }
+}
+
+#[test]
+fn a_program_is_checked_in_the_form_in_which_it_gets_arrays_and_unions() {
+    let schema = r#"{"type": "record", "name": "All", "fields": [{"name": "card_number", "type": "string"},
+        {"name": "pay", "type": [{"type": "record", "name": "Card", "fields": [{"name": "num", "type": "string"}]},
+            {"type": "record", "name": "Bank", "fields": [{"name": "iban", "type": "string"}]}]},
+        {"name": "items", "type": {"type": "array", "items": "Card"}}]}"#;
+    for (program, is_accepted) in [
+        ("del(.pay.num)", true),
+        ("del(.pay.Card.num, .pay.Bank.iban)", true),
+        (r#"delpaths([["pay", "Card", "num"]])"#, true),
+        ("del(.. | .num?)", true),
+        ("del(.items[].num)", true),
+        (r#"with_entries(select(.key | test("card") | not))"#, true),
+        (r#"with_entries(select(.key | test("crad") | not))"#, false),
+        (r#"with_entries(select(.key | test("Card") | not))"#, false),
+        (r#"select(.pay | has("Card")) | del(.pay.num)"#, false),
+        ("del(.pay.num, .pay.Bank.iban)", false),
+        ("del(.pay[]?.num?)", false),
+        ("del(.items.num?)", false),
+        ("del(.card_number.last?)", false),
+        (r#"{"pay": {"Card": {"num": ""}}}"#, true),
+        (r#"{"pay": {"*": {"num|iban": ""}}}"#, true),
+        (r#"{"items": {"0": {"num": ""}}, "card_*": ""}"#, true),
+        (r#"{"pay": {"num": ""}}"#, false),
+        (r#"{"items": {"num": ""}}"#, false),
+        (r#"{"crad_*": ""}"#, false),
+    ] {
+        let spec = format!(r#"[{{"operation": "remove", "spec": {program}}}]"#);
+        let found = if program.starts_with('{') {
+            objection("AVRO", schema, "jolt", &[("spec", &spec)])
+        } else {
+            objection("AVRO", schema, "jq", &[("filter", program)])
+        };
+        assert_eq!(found.is_empty(), is_accepted, "{program}: {found}");
+        assert!(is_accepted || found.contains("mask-json"), "{found}");
+    }
+}
+
+#[test]
+fn a_question_mark_excuses_a_removed_field_but_no_renamed_one() {
+    let compile = |text: &str| Codec::compile(1, "JSON", text, &[]).unwrap();
+    let without = r#"{"properties": {"n": {"type": "integer"}}}"#;
+    for filter in [
+        "del(.card?)",
+        "del(.. | .card?)",
+        r#"with_entries(select(.key | test("card") | not))"#,
+    ] {
+        let Step::Native(step) = native("jq", &[("filter", filter)]) else {
+            unreachable!("it is built in");
+        };
+        for (schema, passes) in [(without, true), (&*JSON.replace("card", "pan"), false)] {
+            let codec = compile(schema).with_relatives(Relatives {
+                earlier: vec![Arc::clone(compile(JSON).outline())],
+                later: Vec::new(),
+            });
+            assert_eq!(
+                step.check_schema(&codec).is_ok(),
+                passes,
+                "{filter}, {schema}"
+            );
+        }
     }
 }
 

@@ -11,17 +11,47 @@ use crate::json::Json;
 
 pub(crate) struct Bare<'a> {
     pub(crate) schema: &'a Avro,
-    /// A union keeps its wrappers if one of its branches has a name in this list.
-    pub(crate) kept: &'a [&'a str],
+    /// The places of the unions that keep their wrappers, such as `orders/*/payment/`.
+    pub(crate) kept: &'a [String],
+}
+
+/// What remains of the kept places, seen from the current value.
+struct Kept<'a>(Vec<&'a str>);
+
+impl Kept<'_> {
+    fn element(&self) -> Self {
+        self.below("*")
+    }
+
+    fn member(&self, of: &Type, name: &str) -> Self {
+        self.below(if matches!(of, Type::Map(_)) {
+            "*"
+        } else {
+            name
+        })
+    }
+
+    fn below(&self, step: &str) -> Self {
+        let rests = self.0.iter().copied();
+        Self(
+            rests
+                .filter_map(|it| it.strip_prefix(step)?.strip_prefix('/'))
+                .collect(),
+        )
+    }
 }
 
 impl<'a> Bare<'a> {
     pub(crate) fn unwrap(&self, wrapped: &Json) -> Json {
-        self.unwrap_as(wrapped, &self.schema.root)
+        self.unwrap_as(wrapped, &self.schema.root, &self.at_root())
     }
 
     pub(crate) fn rewrap(&self, original: &Json, changed: &Json) -> Json {
-        self.rewrap_as(original, changed, &self.schema.root)
+        self.rewrap_as(original, changed, &self.schema.root, &self.at_root())
+    }
+
+    fn at_root(&self) -> Kept<'a> {
+        Kept(self.kept.iter().map(String::as_str).collect())
     }
 
     /// The type of an object's member. The wrapper of a union is such an object.
@@ -39,33 +69,46 @@ impl<'a> Bare<'a> {
     }
 
     /// The branch's name, value and type, if this is a wrapper that is removed.
-    fn inside<'j>(&self, value: &'j Json, ty: &'a Type) -> Option<(&'j str, &'j Json, &'a Type)> {
-        let is_kept = |branch: &Type| self.kept.contains(&branch.name(&self.schema.named));
-        matches!(ty, Type::Union(all) if !all.iter().any(is_kept)).then_some(())?;
+    fn inside<'j>(
+        &self,
+        value: &'j Json,
+        ty: &'a Type,
+        kept: &Kept<'_>,
+    ) -> Option<(&'j str, &'j Json, &'a Type)> {
+        (matches!(ty, Type::Union(_)) && !kept.0.contains(&"")).then_some(())?;
         let (name, inner) = value.object()?.first()?;
         Some((name, inner, self.member(ty, name)?))
     }
 
-    fn unwrap_as(&self, value: &Json, ty: &'a Type) -> Json {
+    fn unwrap_as(&self, value: &Json, ty: &'a Type, kept: &Kept<'_>) -> Json {
         let ty = without_null(ty);
-        if let Some((_, inner, ty)) = self.inside(value, ty) {
-            return self.unwrap_as(inner, ty);
+        if let Some((name, inner, ty)) = self.inside(value, ty, kept) {
+            return self.unwrap_as(inner, ty, &kept.below(name));
         }
         if let (Some(items), Type::Array(ty)) = (value.array(), ty) {
-            return Json::Array(items.iter().map(|it| self.unwrap_as(it, ty)).collect());
+            let kept = kept.element();
+            return Json::Array(
+                items
+                    .iter()
+                    .map(|it| self.unwrap_as(it, ty, &kept))
+                    .collect(),
+            );
         }
         map_members(value, |name, member| {
-            Some(self.unwrap_as(member, self.member(ty, name)?))
+            Some(self.unwrap_as(member, self.member(ty, name)?, &kept.member(ty, name)))
         })
     }
 
-    fn rewrap_as(&self, original: &Json, changed: &Json, ty: &'a Type) -> Json {
+    fn rewrap_as(&self, original: &Json, changed: &Json, ty: &'a Type, kept: &Kept<'_>) -> Json {
         let ty = without_null(ty);
-        if let Some((name, inner, ty)) = self.inside(original, ty) {
+        if let Some((name, inner, ty)) = self.inside(original, ty, kept) {
             if discriminant(inner) != discriminant(changed) {
                 return changed.clone();
             }
-            let member = (name.to_owned(), self.rewrap_as(inner, changed, ty));
+            let member = (
+                name.to_owned(),
+                self.rewrap_as(inner, changed, ty, &kept.below(name)),
+            );
             return Json::Object([member].into_iter().collect());
         }
         if let (Some(before), Some(after), Type::Array(ty)) =
@@ -74,7 +117,7 @@ impl<'a> Bare<'a> {
             // Elements may have moved, so only unchanged ones are recognized.
             let mut known = HashMap::<_, Vec<_>>::new();
             for item in before.iter().rev() {
-                let text = self.unwrap_as(item, ty).to_string();
+                let text = self.unwrap_as(item, ty, &kept.element()).to_string();
                 known.entry(text).or_default().push(item);
             }
             let restore = |it| {
@@ -87,7 +130,12 @@ impl<'a> Bare<'a> {
         }
         map_members(changed, |name, member| {
             let before = original.object()?.get(name)?;
-            Some(self.rewrap_as(before, member, self.member(ty, name)?))
+            Some(self.rewrap_as(
+                before,
+                member,
+                self.member(ty, name)?,
+                &kept.member(ty, name),
+            ))
         })
     }
 }

@@ -6,7 +6,7 @@ mod inclusion;
 mod nearest;
 mod search;
 
-pub use self::search::{FieldError, Follow, Located, Relatives};
+pub use self::search::{FieldError, Follow, Form, Located, Relatives};
 use crate::json::Json;
 
 /// One level of a path into the JSON form.

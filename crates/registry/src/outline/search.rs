@@ -19,6 +19,17 @@ pub enum Follow {
     IfMissing,
 }
 
+/// The JSON to which a path is applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form<'a> {
+    /// A path may leave out the elements of arrays and the branches of unions.
+    Any,
+    /// What decoding gives.
+    Wrapped,
+    /// Only the unions at these [places](Located::unions) have their wrappers.
+    Bare(&'a [String]),
+}
+
 /// The other versions of a schema's subject.
 #[derive(Debug, Default)]
 pub struct Relatives {
@@ -38,6 +49,10 @@ pub struct Located {
     pub renamed: Vec<Vec<Segment>>,
     /// The paths under which a Protobuf record may still carry the field as an unknown one.
     pub retired: Vec<Vec<Segment>>,
+    /// The names of the fields of the records at which the path ends.
+    pub members: BTreeSet<String>,
+    /// The places of the unions whose branch the path names, such as `orders/*/payment/`.
+    pub unions: BTreeSet<String>,
 }
 
 /// Why a path cannot be used with a schema. The texts continue "the field …".
@@ -88,7 +103,11 @@ struct Search<'o> {
     own: &'o Outline,
     root: usize,
     follow: Follow,
+    form: Form<'o>,
     budget: Budget,
+    /// The place of the current node, and those of the unions above it whose branch is named.
+    place: String,
+    unions: Vec<String>,
     /// The path from the root to the current node, and how many of its fields are renamed ones.
     prefix: Vec<Segment>,
     renames: usize,
@@ -109,6 +128,7 @@ impl Outline {
         relatives: &Relatives,
         path: &[Segment],
         follow: Follow,
+        form: Form<'_>,
     ) -> Result<Located, FieldError> {
         let own = &self.roots[message];
         let mut kin = Vec::new();
@@ -123,6 +143,7 @@ impl Outline {
             }));
         }
         let mut search = Search::new(self, own.node, follow);
+        search.form = form;
         let searched = search.visit(own.node, &kin, path);
         searched.map_err(FieldError::TooComplex)?;
         if !search.is_lost && (search.is_missing || !search.located.kinds.is_empty()) {
@@ -196,7 +217,10 @@ impl<'o> Search<'o> {
             own,
             root,
             follow,
+            form: Form::Any,
             budget: Budget::default(),
+            place: String::new(),
+            unions: Vec::new(),
             prefix: Vec::new(),
             renames: 0,
             active: Vec::new(),
@@ -220,8 +244,16 @@ impl<'o> Search<'o> {
 
         let (alternatives, _) = self.own.alternatives(node);
         let theirs = Vec::from_iter(kin.iter().map(|it| it.outline.alternatives(it.node).0));
-        let names_branch =
-            (alternatives.iter().filter_map(|it| it.wrapper)).any(|it| first.selects(it));
+        let mut wrappers = alternatives.iter().filter_map(|it| it.wrapper);
+        let names_branch = match self.form {
+            Form::Any => wrappers.any(|it| first.selects(it)),
+            Form::Wrapped => wrappers.next().is_some(),
+            Form::Bare(kept) => wrappers.next().is_some() && kept.contains(&self.place),
+        };
+        let (place, unions) = (self.place.len(), self.unions.len());
+        if names_branch && matches!(first, Segment::Name(_)) {
+            self.unions.push(self.place.clone());
+        }
         for alternative in &alternatives {
             self.budget.spend(1 + kin.len());
             if names_branch && !alternative.wrapper.is_some_and(|it| first.selects(it)) {
@@ -237,10 +269,14 @@ impl<'o> Search<'o> {
             let depth = self.prefix.len();
             let wrapper = alternative.wrapper.map(|it| Segment::Name(it.to_owned()));
             self.prefix.extend(wrapper);
+            self.place
+                .extend(alternative.wrapper.into_iter().flat_map(|it| [it, "/"]));
             self.enter(alternative.node, &same, &path[usize::from(names_branch)..])?;
             self.prefix.truncate(depth);
+            self.place.truncate(place);
         }
 
+        self.unions.truncate(unions);
         self.active.pop();
         self.budget.ascend();
         Ok(())
@@ -249,12 +285,16 @@ impl<'o> Search<'o> {
     fn visit_below(
         &mut self,
         segment: Segment,
+        step: &str,
         node: usize,
         kin: &[Kin<'o>],
         rest: &[Segment],
     ) -> Checked {
+        let place = self.place.len();
         self.prefix.push(segment);
+        self.place.extend([step, "/"]);
         self.visit(node, kin, rest)?;
+        self.place.truncate(place);
         self.prefix.pop();
         Ok(())
     }
@@ -281,10 +321,16 @@ impl<'o> Search<'o> {
                 Ok(())
             }
             Node::List(inner) if matches!(first, Segment::Name(_)) => {
-                self.visit(*inner, &elements(), path)
+                if self.form == Form::Any {
+                    let place = self.place.len();
+                    self.place.push_str("*/");
+                    self.visit(*inner, &elements(), path)?;
+                    self.place.truncate(place);
+                }
+                Ok(())
             }
             Node::List(inner) | Node::Map(inner) => {
-                self.visit_below(first.clone(), *inner, &elements(), rest)
+                self.visit_below(first.clone(), "*", *inner, &elements(), rest)
             }
             Node::Record(members) => match first {
                 Segment::Name(name) => self.enter_field(members, kin, name, path),
@@ -305,7 +351,13 @@ impl<'o> Search<'o> {
                 let found = counterparts(theirs, member, members, Member::is_same);
                 same.extend(found.into_iter().map(|it| version.at(it.node)));
             }
-            self.visit_below(Segment::Name(member.name.clone()), member.node, &same, rest)?;
+            self.visit_below(
+                Segment::Name(member.name.clone()),
+                &member.name,
+                member.node,
+                &same,
+                rest,
+            )?;
         }
         Ok(())
     }
@@ -357,6 +409,7 @@ impl<'o> Search<'o> {
             self.renames += renames;
             self.visit_below(
                 Segment::Name(member.name.clone()),
+                &member.name,
                 member.node,
                 &same,
                 &path[1..],
@@ -375,6 +428,10 @@ impl<'o> Search<'o> {
                 if let (Node::List(inner), false) = (node, is_element) {
                     pending.push((*inner, true));
                 }
+                if let (Node::Record(members), false) = (node, is_element) {
+                    let names = members.iter().map(|it| it.name.clone());
+                    self.located.members.extend(names);
+                }
                 self.located.kinds.insert(match node {
                     Node::Leaf(kind, _) => *kind,
                     Node::Null
@@ -386,6 +443,7 @@ impl<'o> Search<'o> {
                 });
             }
         }
+        self.located.unions.extend(self.unions.iter().cloned());
         if self.renames > 0 {
             self.located.renamed.push([&self.prefix[..], rest].concat());
         }

@@ -35,22 +35,10 @@ impl Isolated {
         json: &[u8],
         result: Option<&[u8]>,
     ) -> Result<Vec<u8>, Reason> {
-        let wrappers = typed.schema.wrappers();
-        let filter = self.parameters.get("filter");
-        let Some(filter) = filter.filter(|_| !wrappers.is_empty()) else {
+        if !self.is_jq() || typed.schema.wrappers().is_empty() {
             return Ok(result.unwrap_or(json).to_vec());
-        };
-        let is_named = |name: &&str| {
-            filter.match_indices(name).any(|(at, _)| {
-                let (before, after) = (&filter[..at], &filter[at + name.len()..]);
-                [".", ".\"", "[\"", "has(\""]
-                    .iter()
-                    .any(|it| before.ends_with(it))
-                    && !after.starts_with(|it: char| it.is_alphanumeric() || it == '_')
-            })
-        };
-        let kept = Vec::from_iter(wrappers.iter().map(String::as_str).filter(is_named));
-        let converted = typed.schema.unwrap_or_restore(json, result, &kept);
+        }
+        let converted = typed.schema.unwrap_or_restore(json, result, &typed.unions);
         converted.map_err(Reason::of_program)
     }
 

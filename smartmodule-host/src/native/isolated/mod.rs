@@ -76,6 +76,10 @@ impl Isolated {
         })
     }
 
+    pub(super) fn is_jq(&self) -> bool {
+        matches!(self.name, "jq" | "jaq")
+    }
+
     /// Has a child process parse the parameters.
     pub(super) fn check(&self) -> Result<(), Cause> {
         self.start(&[]).map(Process::release)
