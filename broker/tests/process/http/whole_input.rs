@@ -349,17 +349,34 @@ fn decoded_records_keep_their_versions_and_unknown_fields_wherever_they_are_prod
     );
     let of_consumer = cli(
         &broker,
-        "consume t --from-beginning -o json --decode --count 2",
+        "consume t --from-beginning -o json --decode --count 3",
     );
     let mut expected = values.to_vec();
-    for (lines, count) in [(of_api.join("\n"), 3), (of_consumer.clone(), 2)] {
+    for lines in [of_api.join("\n"), of_consumer.clone()] {
         let array = format!("[{}]", lines.trim().replace('\n', ","));
         post(&broker, "t", "", &array).ok();
         run_ok(&broker, &["produce", "t", "--json"], lines.as_bytes());
-        expected.extend(values[..count].repeat(2));
+        expected.extend(values.repeat(2));
     }
     let stored = |topic| cli(&broker, &format!("consume {topic} --from-beginning -f %v"));
     assert_eq!(stored("t"), expected.concat());
+
+    // A key that was not decoded stays as it is.
+    for (subject, schema) in [("k-key", r#""string""#), ("k-value", r#""long""#)] {
+        let body = json!({"schema": schema}).to_string();
+        send(
+            &broker,
+            &format!("POST /subjects/{subject}/versions"),
+            &body,
+            &[],
+        )
+        .ok();
+    }
+    let line = r#"{"partition":0,"offset":0,"key":"plain","value":null,"value_json":"1","value_format":"Avro 4"}"#;
+    post(&broker, "k", "", line).ok();
+    run_ok(&broker, &["produce", "k", "--json"], line.as_bytes());
+    let copies = cli(&broker, "consume k --from-beginning -f %k%v");
+    assert_eq!(copies, "plain\0\0\0\0\x04\x02".repeat(2));
 
     // A topic without a subject gets the JSON that the consumer was asked for.
     let first = of_consumer.lines().next().unwrap();

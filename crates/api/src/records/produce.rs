@@ -97,7 +97,7 @@ impl Defaults {
 }
 
 /// Replaces JSON keys and values with their encodings. Null stays null, and an `implied` part stays
-/// as it is if it has a schema id. If all parts are implied, only decoded records are encoded.
+/// as it is if it has a schema id. If all parts are implied, only decoded parts are encoded.
 pub(super) fn encode(
     mut records: Vec<PendingRecord>,
     codecs: &Codecs,
@@ -107,9 +107,6 @@ pub(super) fn encode(
     let (started, mut bytes) = (Instant::now(), 0);
     let is_implied = codecs.chosen.iter().all(|(part, _)| implied.contains(part));
     for (record, number) in records.iter_mut().zip(1..) {
-        if is_implied && record.decoded.iter().all(Option::is_none) {
-            continue;
-        }
         for part in [Part::Key, Part::Value] {
             let data = part.of(&record.key, &record.value).as_deref();
             let (codec, json) = if let Some((origin, json)) = record.decoded(part) {
@@ -119,7 +116,7 @@ pub(super) fn encode(
                 let headers = record.headers.iter();
                 let headers = headers.map(|(name, value)| (name.as_bytes(), value.as_deref()));
                 let stays = implied.contains(&part)
-                    && data.is_none_or(|it| part.split(it, headers).is_ok());
+                    && (is_implied || data.is_none_or(|it| part.split(it, headers).is_ok()));
                 let chosen = codecs.chosen.iter().find(|(of, _)| *of == part && !stays);
                 (chosen.map(|(_, codec)| codec), data)
             };

@@ -281,6 +281,8 @@ impl NewPart {
         schema: Option<&str>,
     ) -> ApiResult<Self> {
         let (text, origin) = (text_of(inline)?, format.as_deref().and_then(Origin::parse));
+        // The bytes are only there if the JSON lacks something.
+        let text = text.filter(|_| schema.is_none() || base64.is_none());
         if let (Some(schema), Some(text)) = (schema.and_then(Origin::parse), &text) {
             return Ok(Self {
                 bytes: Some(text.clone().into_bytes()),

@@ -65,6 +65,14 @@ impl<'a> JsonRecord<'a> {
             value_schema: None,
         }
     }
+
+    /// Adds the bytes of a decoded key and value beside their JSON.
+    pub(crate) fn add_originals(&mut self, originals: [Option<&[u8]>; 2]) {
+        let fields = [&mut self.key_base64, &mut self.value_base64];
+        for (field, original) in fields.into_iter().zip(originals) {
+            *field = original.map(Base64::encode_string).or_else(|| field.take());
+        }
+    }
 }
 
 /// The JSON form of a record that is not yet produced.
@@ -294,14 +302,14 @@ fn record_fields(object: &Object<'_>, exact: bool) -> Result<Draft, InputError> 
         .transpose()?;
     let mut value = match object.get("payload")? {
         Some(value) => raw_bytes(value)?,
-        None => bytes_of(object, VALUE_FIELDS)?,
+        None => original_bytes_of(object, VALUE_FIELDS)?,
     };
-    let mut key = bytes_of(object, KEY_FIELDS)?;
+    let mut key = original_bytes_of(object, KEY_FIELDS)?;
     let mut headers = match object.get("headers")? {
         Some(headers) => headers_of(headers.get())?,
         None => Vec::new(),
     };
-    let (mut is_copy, mut schemas) = (exact, [None, None]);
+    let mut schemas = [None, None];
     let parts = [(&mut key, "key"), (&mut value, "value")];
     for ((data, part), schema) in parts.into_iter().zip(&mut schemas) {
         let Some((decoded_with, json)) = decoded_part(object, part)? else {
@@ -310,7 +318,6 @@ fn record_fields(object: &Object<'_>, exact: bool) -> Result<Draft, InputError> 
         // The header with its schema no longer applies.
         let header = format!("__{part}_schema_id");
         headers.retain(|(name, _)| name != header.as_bytes());
-        is_copy &= decoded_with.needs_subject;
         (*data, *schema) = (json, Some(decoded_with));
     }
     Ok(Draft {
@@ -318,9 +325,26 @@ fn record_fields(object: &Object<'_>, exact: bool) -> Result<Draft, InputError> 
         value,
         headers,
         timestamp: timestamp.flatten(),
-        is_copy,
+        is_copy: exact,
         schemas,
     })
+}
+
+/// As [`bytes_of`], but a decoded part may have both its JSON and its bytes, which then count.
+fn original_bytes_of(
+    object: &Object<'_>,
+    mut fields: [&str; 3],
+) -> Result<Option<Vec<u8>>, InputError> {
+    let has = |name: &str| {
+        object
+            .get(name)
+            .map(|it| it.is_some_and(|it| it.get() != "null"))
+    };
+    if has(&format!("{}_schema", fields[0]))? && has(fields[1])? {
+        // No record has a field without a name.
+        fields[0] = "";
+    }
+    bytes_of(object, fields)
 }
 
 type DecodedPart = (DecodedWith, Option<Vec<u8>>);

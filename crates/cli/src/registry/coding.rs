@@ -332,7 +332,11 @@ impl Decoder {
                 Ok(framed) => {
                     let codec = self.codec((framed.schema, part.subject(topic))).await?;
                     let decoded = codec.as_ref().map_err(String::clone).and_then(|it| {
-                        Ok((it.decode(&framed)?, Origin::of(it, &framed).to_string()))
+                        let origin = Origin::of(it, &framed).to_string();
+                        Ok((
+                            it.decode(&framed)?,
+                            (origin, it.has_unknown_fields(&framed)),
+                        ))
                     });
                     decoded.map_err(|reason| format!("schema {}: {reason}", framed.schema))
                 }

@@ -132,9 +132,9 @@ enum Decoded {
     Value,
 }
 
-/// A record's decoded key and value with the names of their schemas, each `None` if unchanged; or the
-/// reason why decoding failed.
-pub(crate) type Plain = Result<[Option<(Vec<u8>, String)>; 2], String>;
+/// A record's decoded key and value, each `None` if unchanged; or the reason why decoding failed. Each
+/// has the name of its schema, and whether the data has Protobuf fields that the JSON lacks.
+pub(crate) type Plain = Result<[Option<(Vec<u8>, (String, bool))>; 2], String>;
 
 /// The schema of keys or of values.
 #[derive(Clone, Copy, Debug)]

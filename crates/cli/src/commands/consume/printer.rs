@@ -24,6 +24,8 @@ pub(super) struct Printer {
     decoder: Option<Decoder>,
     /// The schemas with which the current record's key and value were decoded.
     schemas: [Option<String>; 2],
+    /// Their bytes, if their JSON lacks a part of them.
+    originals: [Option<Vec<u8>>; 2],
     undecodable: u64,
     transform: Option<Transform>,
     /// Records that the SmartModule rejected.
@@ -52,6 +54,7 @@ impl Printer {
             shows_topics: false,
             decoder: None,
             schemas: [None, None],
+            originals: [None, None],
             undecodable: 0,
             transform: None,
             rejected: 0,
@@ -177,7 +180,12 @@ impl Printer {
                     let [(key, of_key), (value, of_value)] = parts.map(Option::unzip);
                     // The result of a transform need not fit the schema.
                     if self.transform.is_none() {
-                        self.schemas = [of_key, of_value];
+                        let parts = [(&of_key, record.key), (&of_value, record.value)];
+                        self.originals = parts.map(|(of, data)| {
+                            data.filter(|_| matches!(of, Some((_, true))))
+                                .map(<[u8]>::to_vec)
+                        });
+                        self.schemas = [of_key, of_value].map(|it| it.map(|(name, _)| name));
                     }
                     let (key, value) = (
                         key.as_deref().or(record.key),
@@ -288,6 +296,7 @@ impl Printer {
                 let mut line = JsonRecord::of(origin, record);
                 [line.key_schema, line.value_schema] =
                     self.schemas.each_ref().map(Option::as_deref);
+                line.add_originals(self.originals.each_ref().map(Option::as_deref));
                 return Ok(out.json_line(&line)?);
             }
             (None, format @ (RecordFormat::Rpk | RecordFormat::RpkLine)) => {

@@ -270,7 +270,8 @@ fn plain_parts(draft: &Draft) -> [bool; 2] {
 
 /// Whether one of these records needs a schema of its topic.
 fn needs_encoding(drafts: &[Draft], implied: [bool; 2]) -> bool {
-    let mut parts = drafts.iter().filter(|it| !it.is_copy).map(plain_parts);
+    let is_input = |it: &&Draft| !it.is_copy || it.schemas.iter().any(Option::is_some);
+    let mut parts = drafts.iter().filter(is_input).map(plain_parts);
     parts.any(|[key, value]| (key && implied[0]) || (value && implied[1]))
 }
 
