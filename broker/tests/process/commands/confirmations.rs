@@ -12,6 +12,8 @@ fn only_a_change_that_does_harm_needs_confirmation() {
         "topic create empty",
         "topic create fresh",
         "produce fresh -v 1",
+        "topic create keyed -c cleanup.policy=compact -c min.compaction.lag.ms=30d -c delete.retention.ms=30d",
+        "produce keyed -k a -v 1",
         "user set ann -p secret",
         "quota set --user ann producer_byte_rate=9",
         "config set broker  log.retention.ms=30d",
@@ -19,6 +21,8 @@ fn only_a_change_that_does_harm_needs_confirmation() {
         &format!("topic alter v --set view.transforms={mask}|mask-json(field:pin)"),
         "topic alter empty --set cleanup.policy=compact --set retention.bytes=1",
         "topic alter fresh --set retention.ms=1h",
+        "topic alter fresh --set retention.bytes=100GiB --set delete.retention.ms=0",
+        "topic alter keyed --set retention.ms=0",
     ] {
         cli(&broker, line);
     }
@@ -36,9 +40,11 @@ fn only_a_change_that_does_harm_needs_confirmation() {
     let harmful = [
         "topic alter v --set view.transforms=mask-json(field:pin)",
         "config delete topic t produce.transforms",
-        "config set topic t retention.bytes=1000000",
+        "config set topic t retention.bytes=1",
         "config delete broker  log.retention.ms",
         "topic alter fresh --set cleanup.policy=compact",
+        "topic alter keyed --set min.compaction.lag.ms=0",
+        "topic alter keyed --set delete.retention.ms=0",
         "topic alter t --unset retention.ms",
         "quota delete --user ann",
         "user remove ann",

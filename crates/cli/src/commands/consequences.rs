@@ -1,8 +1,11 @@
 //! Finds out whether a change of configs would expose or delete records, so that it is confirmed first.
 
+use std::collections::BTreeSet;
+
 use thalweg_client::transforms::CHAIN_CONFIGS;
 use thalweg_metadata::transforms::parse_transforms;
 use thalweg_model::Timestamp;
+use thalweg_wire::messages::DescribeLogDirsRequest;
 
 use super::checks::existing_topic;
 use super::quantity;
@@ -26,15 +29,23 @@ pub(super) async fn of_changes(
         (Kind::Broker, _) => ("broker", settings::read(client, kind, name, &[]).await?),
         (Kind::BrokerLogger | Kind::Group, _) => return Ok(Vec::new()),
     };
-    let mut found = Vec::new();
-    for (key, value) in changes {
+    let old_and_new = |key: &str| {
         let setting = known.iter().find(|it| it.name() == key);
         let old = setting.and_then(|it| it.effective(None));
-        let new = match value {
-            Some(value) => quantity::in_unit_of(key, value).or_else(|| Some(value.clone())),
-            None => setting.and_then(|it| it.effective(Some(level))),
+        let new = match changes.iter().rfind(|(changed, _)| changed == key) {
+            Some((_, Some(value))) => {
+                quantity::in_unit_of(key, value).or_else(|| Some(value.clone()))
+            }
+            Some((_, None)) => setting.and_then(|it| it.effective(Some(level))),
+            None => old.clone(),
         };
-        let [old, new] = [old, new].map(|it| it.unwrap_or_else(|| unset_value(key, &known)));
+        [old, new].map(|it| it.unwrap_or_else(|| unset_value(key, &known)))
+    };
+    let [_, policy] = old_and_new("cleanup.policy");
+    let is_local = old_and_new("remote.storage.enable")[0] != "true";
+    let mut found = Vec::new();
+    for (key, _) in changes {
+        let [old, new] = old_and_new(key);
         if CHAIN_CONFIGS.contains(&key.as_str()) && drops_step(&old, &new) {
             found.push(format!(
                 "Readers of '{name}' may then get what {key} has hidden or filtered: {old}."
@@ -47,7 +58,13 @@ pub(super) async fn of_changes(
             found.push(format!(
                 "{key} can then delete records of all topics that do not set their own."
             ));
-        } else if has_records(client, name, age_ms).await.unwrap_or(true) {
+            continue;
+        }
+        let is_harmless = !applies_under(key, &policy)
+            || (key == "retention.bytes"
+                && is_local
+                && fits(client, name, &new).await.unwrap_or(false));
+        if !is_harmless && has_records(client, name, age_ms).await.unwrap_or(true) {
             found.push(format!("{key} can then delete records that '{name}' has."));
         }
     }
@@ -85,8 +102,11 @@ fn endangered_age_ms(key: &str, old: &str, new: &str) -> Option<i64> {
     // A negative limit is none.
     let limit = |text: &str| text.trim().parse::<i64>().ok().filter(|it| *it >= 0);
     let lowered = || limit(new).filter(|new| limit(old).is_none_or(|old| *new < old));
-    match key.strip_prefix("log.").unwrap_or(key) {
-        "retention.ms" => lowered(),
+    match key
+        .trim_start_matches("log.")
+        .trim_start_matches("cleaner.")
+    {
+        "retention.ms" | "min.compaction.lag.ms" | "delete.retention.ms" => lowered(),
         "retention.bytes" => lowered().map(|_| 0),
         "cleanup.policy" => {
             let is_added = |policy: &&str| new.contains(policy) && !old.contains(policy);
@@ -94,6 +114,37 @@ fn endangered_age_ms(key: &str, old: &str, new: &str) -> Option<i64> {
         }
         _ => None,
     }
+}
+
+/// Whether a topic's config has an effect under this `cleanup.policy`.
+fn applies_under(key: &str, policy: &str) -> bool {
+    match key {
+        "retention.ms" | "retention.bytes" => policy.trim() != "compact",
+        "min.compaction.lag.ms" | "delete.retention.ms" => policy.contains("compact"),
+        _ => true,
+    }
+}
+
+/// Whether the leader of each partition reports a size within this limit.
+async fn fits(client: &Client, topic: &str, limit: &str) -> Result<bool, Failure> {
+    let limit = limit.trim().parse::<i64>().unwrap_or(0);
+    let partitions = &existing_topic(client, topic).await?.partitions;
+    let mut fitting = BTreeSet::new();
+    for leader in BTreeSet::from_iter(partitions.iter().filter_map(|it| it.leader)) {
+        let connection = client.broker(leader).await?;
+        let response = connection
+            .send(&DescribeLogDirsRequest { topics: None })
+            .await?;
+        let topics = response.results.into_iter().flat_map(|it| it.topics);
+        let replicas = topics
+            .filter(|it| *it.name == *topic)
+            .flat_map(|it| it.partitions);
+        let small = replicas.filter(|it| !it.is_future_key && it.partition_size <= limit);
+        fitting.extend(small.map(|it| (Some(leader), it.partition_index)));
+    }
+    Ok(partitions
+        .iter()
+        .all(|it| fitting.contains(&(it.leader, it.index))))
 }
 
 /// Whether a partition begins with a record of at least this age.
