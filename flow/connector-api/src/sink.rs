@@ -63,8 +63,6 @@ pub struct HeldTable {
     pub has_key: bool,
     /// The column that is the key of a view whose query selects none.
     pub hidden_key: Option<String>,
-    /// Whether it is a view that never has more than one row.
-    pub has_one_row: bool,
 }
 
 /// What a sink leaves in its destination, so that a later sink of the table knows whose rows it finds.
@@ -74,30 +72,37 @@ pub struct Note {
     topic: u64,
     /// Whether the destination also has rows from elsewhere.
     pub is_shared: bool,
+    /// How many rows the sink had there when it last stopped.
+    pub rows: u64,
 }
 
 impl Note {
     /// Returns the note about the rows of the topic with this id.
-    pub fn new(topic_id: &str, is_shared: bool) -> Self {
+    pub fn new(topic_id: &str, is_shared: bool, rows: u64) -> Self {
         let topic = (flow_plan::digest(&topic_id) >> 2).max(1);
-        Self { topic, is_shared }
+        Self {
+            topic,
+            is_shared,
+            rows,
+        }
     }
 
     /// Whether it is about the topic with this id.
     pub fn is_of(self, topic_id: &str) -> bool {
-        self == Self::new(topic_id, self.is_shared)
+        self == Self::new(topic_id, self.is_shared, self.rows)
     }
 
-    /// Returns its stored form, which is positive.
+    /// Returns its stored form without the number of rows. That form is positive.
     pub fn encode(self) -> i64 {
         (self.topic << 1 | u64::from(self.is_shared)) as i64
     }
 
     /// Reads what [`Self::encode`] has returned.
-    pub fn decode(stored: i64) -> Option<Self> {
+    pub fn decode(stored: i64, rows: u64) -> Option<Self> {
         (stored > 0).then_some(Self {
             topic: stored as u64 >> 1,
             is_shared: stored & 1 == 1,
+            rows,
         })
     }
 }
@@ -122,6 +127,11 @@ pub trait Sink: Endpoint {
     /// Returns how it needs the rows of a table, if it can keep a copy of one.
     fn table_rows(&self) -> Option<TableRows> {
         None
+    }
+
+    /// Returns the options that say where it writes the copy of a table.
+    fn destination(&self) -> String {
+        String::new()
     }
 
     /// When to write.
@@ -233,8 +243,9 @@ pub trait Writer {
         Ok(())
     }
 
-    /// Deletes all rows from the destination of the held table. Returns false if it cannot.
-    async fn clear(&mut self) -> Result<bool> {
+    /// Deletes all rows from the destination of the held table, if it has as many as the sink's `own_rows`.
+    /// Returns whether it has done so.
+    async fn clear(&mut self, _own_rows: u64) -> Result<bool> {
         Ok(false)
     }
 

@@ -67,7 +67,9 @@ fn opening(word: &str) -> Option<usize> {
 
 /// A value can have quotes of its own, so all from the first opening character to the last closing one goes.
 fn omit_values(cause: &str) -> String {
-    let (mut words, mut rest, mut previous) = (Vec::new(), cause, "");
+    // Parsers show their input on further lines.
+    let (mut words, mut rest, mut previous) =
+        (Vec::new(), cause.lines().next().unwrap_or_default(), "");
     while !rest.is_empty() {
         let (word, later) = rest.split_once(' ').unwrap_or((rest, ""));
         let is_name = NAMING.contains(&previous)
@@ -75,7 +77,11 @@ fn omit_values(cause: &str) -> String {
             || (is_type(previous) && previous.ends_with(','));
         if let Some(start) = opening(word).filter(|_| !is_name) {
             let end = rest.rfind(CLOSING).filter(|at| start < *at);
-            let tail = end.map_or("", |at| &rest[at + 1..]);
+            let tail = end.map(|at| &rest[at + 1..]);
+            // Anything else continues the value, as in the pattern `(?s)Ann (`.
+            let tail = tail
+                .filter(|it| it.starts_with([' ', ';', ',', ':']))
+                .unwrap_or_default();
             // A value that was cut short may end with a number.
             words.push(format!(
                 "{OMISSION}{}",
@@ -97,6 +103,11 @@ mod tests {
     #[test]
     fn a_marked_cause_keeps_only_its_words_and_names() {
         for (cause, expected) in [
+            (
+                "regex parse error:\n    Ann Lee*+\n  ^",
+                "regex parse error:",
+            ),
+            ("regex parse error: (?s)Ann (Lee", "regex parse error: …"),
             (
                 "cannot cast 'O'Neil 4111' to INT; TRY_CAST gives NULL",
                 "cannot cast … to INT; TRY_CAST gives NULL",

@@ -49,30 +49,39 @@ impl<'a> Index<'a> {
         Ok((status, meta.cloned().unwrap_or_else(|| json!({}))))
     }
 
+    /// Returns the number of documents, if the user may refresh and count them.
+    async fn count(&self, client: &mut Client) -> Result<Option<u64>> {
+        let (refreshed, _) = self.call(client, Method::POST, "_refresh", None).await?;
+        let (_, counted) = self.call(client, Method::GET, "_count", None).await?;
+        Ok(counted["count"].as_u64().filter(|_| refreshed == 200))
+    }
+
     pub(crate) async fn inspect(&self, client: &mut Client) -> Result<Holding> {
         let (status, meta) = self.meta(client).await?;
         if status == NOT_FOUND {
             return Ok(Holding::default());
         }
-        // A count sees only the documents that have been refreshed.
-        let (refreshed, _) = self.call(client, Method::POST, "_refresh", None).await?;
-        let (_, counted) = self.call(client, Method::GET, "_count", None).await?;
+        let count = self.count(client).await?;
         let mut names = meta[MEMBER]
             .as_object()
             .into_iter()
             .flat_map(|it| it.keys());
         Ok(Holding {
-            has_rows: refreshed != 200 || counted["count"] != 0,
+            has_rows: count != Some(0),
             note: meta[MEMBER][&self.origin]
                 .as_str()
-                .and_then(|it| Note::decode(it.parse().ok()?)),
+                .and_then(|it| it.split_once(' '))
+                .and_then(|(note, rows)| Note::decode(note.parse().ok()?, rows.parse().ok()?)),
             has_other_notes: names.any(|it| *it != self.origin),
         })
     }
 
     /// Returns false if the index does not exist yet.
     pub(crate) async fn note(&self, client: &mut Client, note: Note) -> Result<bool> {
-        let ((status, mut meta), text) = (self.meta(client).await?, note.encode().to_string());
+        let ((status, mut meta), text) = (
+            self.meta(client).await?,
+            format!("{} {}", note.encode(), note.rows),
+        );
         if status == 200 && meta[MEMBER][&self.origin] != text {
             if !meta[MEMBER].is_object() {
                 meta[MEMBER] = json!({});
@@ -89,8 +98,11 @@ impl<'a> Index<'a> {
         Ok(status != NOT_FOUND)
     }
 
-    /// Deletes all documents, and returns whether that has succeeded. Not every cluster can delete by a query.
-    pub(crate) async fn clear(&self, client: &mut Client) -> Result<bool> {
+    /// Deletes all documents if there are `own_rows`, and returns whether that has succeeded. Not every cluster can delete by a query.
+    pub(crate) async fn clear(&self, client: &mut Client, own_rows: u64) -> Result<bool> {
+        if self.count(client).await? != Some(own_rows) {
+            return Ok(false);
+        }
         loop {
             let (refreshed, _) = self.call(client, Method::POST, "_refresh", None).await?;
             let (_, found) = self.call(client, Method::GET, NEXT_IDS, None).await?;

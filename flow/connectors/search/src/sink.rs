@@ -93,6 +93,14 @@ impl Sink for Search {
         (!matches!(self.id, Some(Id::Offset))).then_some(TableRows::Documents)
     }
 
+    fn destination(&self) -> String {
+        format!(
+            "{:?} {}",
+            Vec::from_iter(self.hosts.iter().map(|it| &it.0)),
+            self.index
+        )
+    }
+
     async fn open<'a>(&'a self, context: &'a Context) -> Result<Box<dyn Writer + 'a>> {
         let resolve = |text| context.resolve(text);
         let hosts = self
@@ -188,9 +196,9 @@ impl Writer for Documents<'_> {
         Ok(())
     }
 
-    async fn clear(&mut self) -> Result<bool> {
+    async fn clear(&mut self, own_rows: u64) -> Result<bool> {
         match &self.index {
-            Some(index) => index.clear(&mut self.client).await,
+            Some(index) => index.clear(&mut self.client, own_rows).await,
             None => Ok(false),
         }
     }

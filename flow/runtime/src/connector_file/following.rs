@@ -103,7 +103,8 @@ impl Runtime<'_> {
             TOPIC_ID.to_owned(),
             Some(self.context.topic_id.clone().into()),
         );
-        self.context
-            .log("its table was replaced, so it copies the new one");
+        self.context.log(
+            "its table or its destination was replaced, so it copies the table from its beginning",
+        );
     }
 }

@@ -3,7 +3,7 @@
 //! The sink knows the keys that it has written. It deletes those that the new table lacks, and then
 //! writes that table from its beginning. The deletions come first, because a database can take two keys
 //! for the same, such as `North` and `north`. Rows without known keys can only be deleted all at once,
-//! which needs a destination that has no others.
+//! which needs a destination that has no others: one that was empty, and has as many as the sink has put there.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,10 +28,14 @@ use crate::catalog::contents::Contents;
 use crate::state::direct::cluster_id;
 
 const COPIED: &str = "copied table";
+/// The position that counts the rows of a table without a key in the destination. A crash can leave it too low.
+pub(super) const ROWS_WRITTEN: &str = "rows written";
 
 /// The table whose rows the destination has.
 #[derive(Serialize, Deserialize)]
 struct Copied {
+    /// The digest of the options that name the destination.
+    destination: u64,
     is_captured: bool,
     /// Empty without a key. Two rows with equal keys are the same one only while this stays the same.
     key: Vec<String>,
@@ -53,7 +57,11 @@ fn describe_key(field: Field) -> String {
 }
 
 /// Describes a table for the sink, and for its checkpoint.
-fn describe(contents: &Contents, origin: u64) -> Result<Option<(HeldTable, Copied)>, Error> {
+fn describe(
+    contents: &Contents,
+    origin: u64,
+    destination: u64,
+) -> Result<Option<(HeldTable, Copied)>, Error> {
     let (name, key, columns, hidden) = match contents {
         Contents::Records => return Ok(None),
         Contents::Rows(table) => {
@@ -80,12 +88,12 @@ fn describe(contents: &Contents, origin: u64) -> Result<Option<(HeldTable, Copie
         origin,
         is_captured,
         has_key: !key.is_empty(),
-        hidden_key: hidden.map(|it| it.name.to_owned()),
-        has_one_row: hidden.is_some_and(|it| it.is_constant),
+        hidden_key: hidden.map(str::to_owned),
     };
     Ok(Some((
         table,
         Copied {
+            destination,
             is_captured,
             key,
             columns,
@@ -99,17 +107,38 @@ impl Repair<'_, '_> {
     /// opened again, to read that from its beginning.
     pub(super) async fn follow(
         mut self,
-        form: TableRows,
+        (form, destination): (TableRows, &str),
         reader: &TopicReader,
     ) -> Result<bool, Interruption> {
         let (context, is_replaced) = (self.runtime.context, self.runtime.is_replaced()?);
         let cluster = cluster_id(&self.runtime.claim.client).await?;
         let origin = flow_plan::digest(&format!("{cluster} {}", context.topic));
-        let Some((table, mut new)) = describe(&self.runtime.contents, origin)? else {
+        let Some((table, mut new)) = describe(
+            &self.runtime.contents,
+            origin,
+            flow_plan::digest(&destination),
+        )?
+        else {
             return Ok(false);
         };
         let old: Option<Copied> = position(&self.runtime.positions, COPIED)?;
         let holding = self.writer.hold(&table).await?;
+        // A secret in the address can lead to another database too.
+        let lacks_note = form == TableRows::Events && holding.note.is_none();
+        if old
+            .as_ref()
+            .is_some_and(|it| it.destination != new.destination || lacks_note)
+        {
+            return self.start_anew(table.has_key, reader).await.map(|()| true);
+        }
+        let noted_rows = holding.note.map_or(0, |it| it.rows);
+        if !table.has_key && (old.is_none() || !holding.has_rows) {
+            let rows = (holding.has_rows
+                && holding.note.is_some_and(|it| it.is_of(&context.topic_id)))
+            .then_some(noted_rows);
+            self.runtime
+                .set_position(ROWS_WRITTEN.to_owned(), rows.map(Into::into));
+        }
         let was_shared = old
             .as_ref()
             .map(|it| it.is_shared)
@@ -149,17 +178,10 @@ impl Repair<'_, '_> {
 
         let starts_over = is_replaced || (is_outdated && old.is_some());
         if starts_over || is_outdated || (old.is_none() && !holding.has_rows && !table.has_key) {
-            let earlier = self
-                .runtime
-                .positions
-                .keys()
-                .filter_map(|it| it.parse().ok());
-            for partition in BTreeSet::from_iter(earlier.chain(reader.starts.keys().copied())) {
-                self.writer.rewind(partition).await?;
-            }
+            self.rewind(reader).await?;
         }
         self.writer
-            .note(Note::new(&context.topic_id, new.is_shared))
+            .note(Note::new(&context.topic_id, new.is_shared, noted_rows))
             .await?;
         if starts_over {
             self.runtime.start_over();
@@ -168,6 +190,61 @@ impl Repair<'_, '_> {
             .set_position(COPIED.to_owned(), Some(serde_json::json!(new)));
         self.runtime.commit(Vec::new(), Epoch::default()).await?;
         Ok(starts_over)
+    }
+
+    async fn rewind(&mut self, reader: &TopicReader) -> Result<(), Error> {
+        let earlier = self
+            .runtime
+            .positions
+            .keys()
+            .filter_map(|it| it.parse().ok());
+        for partition in BTreeSet::from_iter(earlier.chain(reader.starts.keys().copied())) {
+            self.writer.rewind(partition).await?;
+        }
+        Ok(())
+    }
+
+    /// Forgets the earlier destination, so that the sink starts as a new one does.
+    async fn start_anew(
+        &mut self,
+        has_key: bool,
+        reader: &TopicReader,
+    ) -> Result<(), Interruption> {
+        // The offsets of a table without a key belong to its destination.
+        if has_key {
+            self.rewind(reader).await?;
+        }
+        let checkpoints = self.runtime.checkpoints.clone();
+        self.forget(&mut WrittenKeys::new(checkpoints.clone()))
+            .await?;
+        self.forget(&mut WrittenKeys::of_rows(checkpoints)).await?;
+        self.runtime.start_over();
+        self.runtime.commit(Vec::new(), Epoch::default()).await?;
+        Ok(())
+    }
+
+    /// Returns how many rows the sink has put into the destination of a table.
+    fn own_rows(&self, table: &Copied) -> Result<u64, Interruption> {
+        let checkpoints = self.runtime.checkpoints.clone();
+        Ok(match (table.key.is_empty(), table.is_captured) {
+            (true, _) => position(&self.runtime.positions, ROWS_WRITTEN)?.unwrap_or(0),
+            (false, true) => WrittenKeys::new(checkpoints).count()?,
+            (false, false) => WrittenKeys::of_rows(checkpoints).count()?,
+        })
+    }
+
+    /// Tells a later sink how many rows of the destination are this one's. All its writes must be committed.
+    pub(super) async fn note_own_rows(self) -> Result<(), Interruption> {
+        let copied: Option<Copied> = position(&self.runtime.positions, COPIED)?;
+        if let Some(table) = copied.filter(|it| !it.is_shared) {
+            let note = Note::new(
+                &self.runtime.context.topic_id,
+                false,
+                self.own_rows(&table)?,
+            );
+            self.writer.note(note).await?;
+        }
+        Ok(())
     }
 
     /// Whether the sink reads all rows of its table, but cannot read all deletions.
@@ -210,7 +287,11 @@ impl Repair<'_, '_> {
         };
 
         let Some(old) = old.filter(has_keys).filter(|_| holding.has_rows) else {
-            if holding.has_rows && (new.is_shared || !self.writer.clear().await?) {
+            let own_rows = match old {
+                Some(old) => self.own_rows(old)?,
+                None => holding.note.map_or(0, |it| it.rows),
+            };
+            if holding.has_rows && (new.is_shared || !self.writer.clear(own_rows).await?) {
                 stays("which the sink cannot tell from other rows, or may not delete")?;
             }
             self.forget(&mut of_records).await?;
@@ -245,7 +326,7 @@ impl Repair<'_, '_> {
         {
             Err(Interruption::Connector(Error::Rejected(cause))) => {
                 // The destination may lack the columns of the earlier key.
-                if new.is_shared || !self.writer.clear().await? {
+                if new.is_shared || !self.writer.clear(written.count()?).await? {
                     stays(&format!("which it refuses to delete: {cause}"))?;
                 }
                 self.forget(written).await?;

@@ -18,6 +18,7 @@ use super::chain::Chain;
 use super::deletions::DeletionWatch;
 use super::order::{Order, Pending};
 use super::repair::Repair;
+use super::replacement::ROWS_WRITTEN;
 use super::table_rows::{CapturedKeys, Conversion, is_plain_row};
 use super::written_keys::WrittenKeys;
 use crate::catalog::contents::{self, Contents};
@@ -25,6 +26,9 @@ use crate::job::Phase;
 
 /// While a slow sink works through what was read, so that a crash repeats little.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a sink that stops waits for its destination to store a note.
+const NOTE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Stands for the partition of records that are in no topic.
 const NO_PARTITION: i32 = -1;
@@ -44,6 +48,8 @@ struct Pump<'a, 'b> {
     /// The keys of the converted rows, and how to find those, if the table is not a captured one.
     row_keys: Option<(WrittenKeys, Box<dyn Deletions>)>,
     is_compacted: bool,
+    /// The rows that it has written, if it follows a table without a key.
+    rows_written: Option<u64>,
     /// From the first change of a row on, if the sink reads several partitions.
     order: Option<Order>,
     /// For each partition, the offset before which the sink has everything.
@@ -144,7 +150,7 @@ pub(super) async fn run<'a>(
             offsets: &BTreeMap::from([(NO_PARTITION, 0)]),
             records_max: sink.batching().records_max,
         };
-        if Box::pin(repair.follow(form, &reader)).await? {
+        if Box::pin(repair.follow((form, &sink.destination()), &reader)).await? {
             return Ok(Phase::Starting);
         }
     }
@@ -164,7 +170,10 @@ pub(super) async fn run<'a>(
     if !file.transforms.is_empty() {
         chain = Chain::load(runtime, &runtime.positions).await?;
     }
+    let rows_written = position(&runtime.positions, ROWS_WRITTEN)?.unwrap_or(0);
+    let is_appending = chain.conversion.as_ref().is_some_and(|it| !it.has_key());
     let mut pump = Pump {
+        rows_written: (followed.is_some() && is_appending).then_some(rows_written),
         form,
         deletions,
         row_keys: row_format.map(|it| (WrittenKeys::of_rows(runtime.checkpoints.clone()), it)),
@@ -184,10 +193,24 @@ pub(super) async fn run<'a>(
     if !matches!(result, Err(Interruption::Job(_))) {
         pump.commit().await?;
     }
+    if followed.is_some() && matches!(result, Ok(Phase::Stopped)) {
+        // Without the note, a later sink asks the user to empty the destination.
+        let _ = timeout(NOTE_TIMEOUT, Box::pin(pump.repair().note_own_rows())).await;
+    }
     result
 }
 
-impl Pump<'_, '_> {
+impl<'b> Pump<'_, 'b> {
+    fn repair(&mut self) -> Repair<'_, 'b> {
+        Repair {
+            runtime: self.runtime,
+            writer: &mut *self.writer,
+            chain: &mut self.chain,
+            offsets: &self.offsets,
+            records_max: self.batching.records_max,
+        }
+    }
+
     async fn run(&mut self, mut reader: TopicReader) -> Result<Phase, Interruption> {
         let (mut pending, mut bytes, mut due) = (Pending::new(), 0, None);
         loop {
@@ -468,7 +491,10 @@ impl Pump<'_, '_> {
             };
             self.runtime.graph.wrote(started.elapsed());
             match written {
-                Ok(()) => self.runtime.rows_out += records.len() as u64,
+                Ok(()) => {
+                    self.runtime.rows_out += records.len() as u64;
+                    self.rows_written = self.rows_written.map(|it| it + records.len() as u64);
+                }
                 Err(Error::Rejected(_)) if range.len() > 1 => {
                     let middle = range.start.midpoint(range.end);
                     ranges.extend([middle..range.end, range.start..middle]);
@@ -516,6 +542,10 @@ impl Pump<'_, '_> {
                 let (name, value) = epoch_position(*partition, *offset, epochs);
                 self.runtime.set_position(name, value);
             }
+        }
+        if let Some(rows) = self.rows_written {
+            self.runtime
+                .set_position(ROWS_WRITTEN.to_owned(), Some(rows.into()));
         }
         if let Some(watch) = &mut self.deletions {
             watch.checkpoint(self.runtime, &self.offsets);

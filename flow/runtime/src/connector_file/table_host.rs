@@ -28,7 +28,7 @@ use crate::job::Phase;
 /// Returns a column under its name in Iceberg, which reserves that of a hidden key.
 fn stored_field(table: &Table, at: usize) -> Field {
     let mut field = table.columns[at].field();
-    if hidden_key(table).is_some_and(|it| it.name == field.name) {
+    if hidden_key(table).is_some_and(|it| it == field.name) {
         "_row_key".clone_into(&mut field.name);
         while table.columns.iter().any(|it| it.name == field.name) {
             field.name.push('_');

@@ -17,19 +17,9 @@ use crate::catalog::contents::Contents;
 /// The `op` of a TRUNCATE, as JSON.
 const TRUNCATE: &str = r#""t""#;
 
-/// The key column of a view whose query selects no key.
-#[derive(Clone, Copy)]
-pub(super) struct HiddenKey<'a> {
-    pub(super) name: &'a str,
-    /// Whether the view has one row at most.
-    pub(super) is_constant: bool,
-}
-
-pub(super) fn hidden_key(table: &Table) -> Option<HiddenKey<'_>> {
-    Some(HiddenKey {
-        is_constant: table.options.get("key.hidden")? == "constant",
-        name: &table.columns[*table.primary_key.first()?].name,
-    })
+/// Returns the column that is the key of a view whose query selects none.
+pub(super) fn hidden_key(table: &Table) -> Option<&str> {
+    Some(&table.columns[flow_sql::hidden_key(table)?].name)
 }
 
 /// Returns whether the rows of a table replace each other. Fails if they change, and no key tells which.
@@ -69,7 +59,7 @@ struct Object {
     columns: Vec<(usize, Option<DataType>)>,
 }
 
-/// Returns bytes or an array as PostgreSQL writes them.
+/// Returns a value as PostgreSQL writes them.
 fn postgres_text(value: &Value, data_type: &DataType) -> String {
     match (value, data_type) {
         (Value::Bytes(bytes), _) => {
@@ -97,11 +87,12 @@ fn postgres_text(value: &Value, data_type: &DataType) -> String {
     }
 }
 
-/// Whether PostgreSQL has a text for a type, and that is not the one of JSON.
+/// Whether a database sink needs PostgreSQL's text for a type, and not its form in JSON.
 fn has_own_text(data_type: &DataType) -> bool {
     match data_type {
         DataType::Array(element) => !matches!(**element, DataType::Row(_) | DataType::Map(..)),
-        other => *other == DataType::Bytes,
+        // The sink takes a number for a float, which a database may round.
+        other => matches!(other, DataType::Bytes | DataType::Decimal(..)),
     }
 }
 
@@ -184,9 +175,7 @@ impl Conversion {
             (Contents::Captured { .. } | Contents::Records, _) => return Ok(None),
         };
         // The id of a document has its hidden key.
-        let omitted = hidden_key(table)
-            .filter(|_| form == TableRows::Documents)
-            .map(|it| it.name);
+        let omitted = hidden_key(table).filter(|_| form == TableRows::Documents);
         let is_stored = |it: &Column| it.metadata.is_none() && Some(&*it.name) != omitted;
         let stored = (0..table.columns.len()).filter(|at| is_stored(&table.columns[*at]));
         let key =

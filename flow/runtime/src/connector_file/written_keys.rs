@@ -64,6 +64,15 @@ impl WrittenKeys {
         Ok(page)
     }
 
+    pub(super) fn count(&self) -> Result<u64> {
+        let (mut count, mut page) = (0, self.page(&[])?);
+        while !page.is_empty() {
+            count += page.len() as u64;
+            page = self.page(&page)?;
+        }
+        Ok(count)
+    }
+
     /// Returns what must be committed before these records are written, and the keys that they leave
     /// deleted.
     pub(super) fn plan<'a>(

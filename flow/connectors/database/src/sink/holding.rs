@@ -1,7 +1,7 @@
 //! The destination of a table with a stored definition, and the note that its sink leaves there.
 //!
 //! A note is a row of the table of offsets. Its state identifies the destination, its partition the
-//! table's topic, and its offset is the note.
+//! table's topic, and its offset is the note. A second row has the note's number of rows.
 
 use flow_connector_api::sink::{HeldTable, Holding, Note};
 use flow_connector_api::{Error, Result};
@@ -13,17 +13,22 @@ use crate::change::{Action, Change, Children, Shape};
 
 /// What a sink knows of the destination of its table.
 pub(super) struct Held {
-    pub(super) table: HeldTable,
+    table: HeldTable,
     /// Its name in SQL.
-    pub(super) name: String,
+    name: String,
     /// The state and the partition of the note's row.
     place: [String; 2],
     note: Option<Note>,
 }
 
+/// Returns the place of a note's number of rows.
+fn place_of_rows([state, origin]: &[String; 2]) -> [String; 2] {
+    [format!("rows of {state}"), origin.clone()]
+}
+
 impl Held {
     /// Whether all rows of the destination are the sink's.
-    pub(super) fn is_own(&self) -> bool {
+    fn is_own(&self) -> bool {
         // The records of a captured table name their destination, so `name` may be another one.
         !self.table.is_captured && self.note.is_some_and(|it| !it.is_shared)
     }
@@ -83,15 +88,23 @@ impl<D: Database> Rows<'_, D> {
         let others = format!(
             "SELECT count(*) FROM {OFFSETS_TABLE} WHERE state = '{state}' AND partition_id <> '{origin}'"
         );
+        let place = [state, origin];
+        let rows = self
+            .database
+            .offset(place_of_rows(&place).each_ref().map(String::as_str))
+            .await?;
         let holding = Holding {
             has_rows: self.has_rows(&names).await?,
-            note: Note::decode(self.database.offset([&state, &origin]).await?),
+            note: Note::decode(
+                self.database.offset([&place[0], &place[1]]).await?,
+                rows as u64,
+            ),
             has_other_notes: self.database.integer(&others).await? > 0,
         };
         self.held = Some(Held {
             table: table.clone(),
             name: names.swap_remove(0),
-            place: [state, origin],
+            place,
             note: holding.note,
         });
         Ok(holding)
@@ -124,10 +137,12 @@ impl<D: Database> Rows<'_, D> {
         };
         held.note = Some(note);
         let place = held.place.clone();
+        self.set_offset(&place_of_rows(&place), note.rows as i64, &[])
+            .await?;
         self.set_offset(&place, note.encode(), &[]).await
     }
 
-    pub(super) async fn delete_all(&mut self) -> Result<bool> {
+    pub(super) async fn delete_all(&mut self, own_rows: u64) -> Result<bool> {
         let Some((held, note)) = self
             .held
             .as_ref()
@@ -151,6 +166,12 @@ impl<D: Database> Rows<'_, D> {
                 values: Vec::new(),
             },
         );
+        let count = format!("SELECT count(*) FROM {}", held.name);
+        let counted = self.database.integer(&count).await;
+        self.database.release();
+        if counted? as u64 != own_rows {
+            return Ok(false);
+        }
         match self.set_offset(&place, note.encode(), &[all]).await {
             Err(Error::Rejected(_)) => Ok(false),
             deleted => deleted.map(|()| true),

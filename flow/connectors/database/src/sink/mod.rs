@@ -29,7 +29,7 @@ use serde::Deserialize;
 use crate::change::{Change, quote};
 use crate::postgres::Server;
 use decode::Decoder;
-use destination::{Column, Destination, find};
+use destination::{Column, Destination};
 use embedded::Embedded;
 use envelope::Hints;
 use holding::Held;
@@ -186,8 +186,8 @@ impl<D: Database> Writer for Rows<'_, D> {
         self.store_note(note).await
     }
 
-    async fn clear(&mut self) -> Result<bool> {
-        self.delete_all().await
+    async fn clear(&mut self, own_rows: u64) -> Result<bool> {
+        self.delete_all(own_rows).await
     }
 
     async fn rewind(&mut self, partition: i32) -> Result<()> {
@@ -231,15 +231,10 @@ impl<D: Database> Writer for Rows<'_, D> {
 impl<D: Database> Rows<'_, D> {
     /// Returns the envelopes for the records, unless they can be applied as they are.
     async fn envelopes(&mut self, records: &[Record]) -> Result<Option<Vec<Record>>> {
-        let only_row = self
-            .held
-            .as_ref()
-            .filter(|it| it.table.has_one_row && it.is_own());
-        let (table, hidden_key) = match only_row {
-            Some(held) => (&held.table.name, held.table.hidden_key.as_deref()),
-            None if self.has_plain_rows => (&self.context.topic, None),
-            None => return Ok(None),
-        };
+        if !self.has_plain_rows {
+            return Ok(None);
+        }
+        let table = &self.context.topic;
         let name = self.decoder.table.map_or_else(
             || self.decoder.dialect.table_name(None, table),
             str::to_owned,
@@ -250,12 +245,7 @@ impl<D: Database> Rows<'_, D> {
             .await?;
         let mut envelopes = Vec::new();
         for record in records {
-            let changes = match hidden_key {
-                Some(key) if find(columns, key, 0).is_some() => return Ok(None),
-                Some(key) => plain::of_only_row(record, table, key),
-                None => plain::of_row(record, table, columns),
-            };
-            envelopes.extend(changes.map_err(Error::Rejected)?);
+            envelopes.extend(plain::of_row(record, table, columns).map_err(Error::Rejected)?);
         }
         Ok(Some(envelopes))
     }
@@ -310,6 +300,10 @@ impl Sink for Sql {
         Some(TableRows::Events)
     }
 
+    fn destination(&self) -> String {
+        format!("{} {:?}", self.url.0, self.table)
+    }
+
     async fn open<'a>(&'a self, context: &'a Context) -> Result<Box<dyn Writer + 'a>> {
         let url = context.resolve(&self.url)?;
         let hints = Hints {
@@ -348,6 +342,10 @@ impl Endpoint for DuckDb {
 impl Sink for DuckDb {
     fn table_rows(&self) -> Option<TableRows> {
         Some(TableRows::Events)
+    }
+
+    fn destination(&self) -> String {
+        format!("{} {:?}", self.url.0, self.table)
     }
 
     async fn open<'a>(&'a self, context: &'a Context) -> Result<Box<dyn Writer + 'a>> {

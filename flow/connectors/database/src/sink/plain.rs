@@ -83,19 +83,3 @@ pub(super) fn of_row(
     }
     Ok(changes)
 }
-
-/// Returns the changes that replace the only row of a table, which lacks the column of the hidden key.
-pub(super) fn of_only_row(
-    record: &Record,
-    table: &str,
-    hidden_key: &str,
-) -> Result<Vec<Record>, String> {
-    let event: Members<'_> = json::parse(utf8(record.value.as_deref().unwrap_or_default())?)?;
-    let after: Option<Members<'_>> = json::parse(event.get("after").map_or("null", RawValue::get))?;
-    let mut changes = vec![envelope(record, table, "t", None, None)];
-    if let Some(mut row) = after.map(owned) {
-        row.remove(hidden_key);
-        changes.push(envelope(record, table, "c", None, Some(&row)));
-    }
-    Ok(changes)
-}

@@ -243,10 +243,72 @@ fn a_replacement_deletes_only_the_rows_of_the_sink() {
 }
 
 #[test]
+fn rows_that_others_add_to_a_copy_are_never_deleted() {
+    let shop = Shop::start();
+    let (copy, url) = second_database(&shop);
+    copy.sql("CREATE TABLE revenue (shop text PRIMARY KEY, cents numeric); CREATE TABLE large (n int, tags text[], made timestamp)");
+    let target = Database(url, |it: &str| copy.sql(it));
+    for table in ["revenue", "large"] {
+        target.deploy(&shop, table);
+    }
+    copy.shows("SELECT count(*) FROM revenue", "2");
+    copy.shows("SELECT n FROM large", "20");
+    copy.sql("INSERT INTO revenue VALUES ('theirs', 1); INSERT INTO large VALUES (7)");
+
+    shop.rig.flow("delete copy-revenue --yes").succeeds();
+    shop.sql("DROP MATERIALIZED VIEW revenue; CREATE MATERIALIZED VIEW revenue AS SELECT shop FROM sales WHERE id < 3 GROUP BY shop");
+    shop.sql("CREATE OR REPLACE MATERIALIZED VIEW large AS SELECT n FROM payments WHERE n < 9");
+    target.deploy(&shop, "revenue");
+    for (table, before, after) in [("revenue", "3", "1"), ("large", "2", "1")] {
+        let count = format!("SELECT count(*) FROM {table}");
+        describes(
+            &shop,
+            &format!("copy-{table}"),
+            "empty it or choose another",
+        );
+        assert_eq!(copy.sql(&count), before);
+        copy.sql(&format!("DELETE FROM {table}"));
+        shop.rig.flow(&format!("resume copy-{table}")).succeeds();
+        copy.shows(&count, after);
+    }
+}
+
+#[test]
+fn another_destination_gets_all_rows_and_no_rounded_ones() {
+    let shop = Shop::start();
+    let (copy, url) = second_database(&shop);
+    copy.sql("CREATE TABLE revenue (shop text PRIMARY KEY, cents numeric(9, 2)); CREATE TABLE large (n int, tags text[], made timestamp);
+        CREATE TABLE revenue2 (LIKE revenue INCLUDING ALL); CREATE TABLE large2 (LIKE large); INSERT INTO large2 VALUES (7)");
+    for (suffix, large) in [("", "20"), ("2", "7\n20"), ("", "20")] {
+        for table in ["revenue", "large"] {
+            shop.deploy(
+                &format!("copy-{table}"),
+                "sql-sink",
+                table,
+                &format!("sql: {{url: '{url}', table: {table}{suffix}}}"),
+            );
+        }
+        copy.shows(&format!("SELECT count(*) FROM revenue{suffix}"), "2");
+        copy.shows(&format!("SELECT n FROM large{suffix} ORDER BY 1"), large);
+    }
+    shop.sql("INSERT INTO payments (n) VALUES (40)");
+    copy.shows("SELECT n FROM large ORDER BY 1", "20\n40");
+
+    shop.sql("CREATE OR REPLACE MATERIALIZED VIEW revenue AS SELECT shop, count(*) + 0.125 AS cents FROM sales GROUP BY shop");
+    describes(&shop, "copy-revenue", "give the column a larger scale");
+    copy.sql("ALTER TABLE revenue ALTER cents TYPE numeric(9, 3)");
+    shop.rig.flow("resume copy-revenue").succeeds();
+    copy.shows(
+        "SELECT * FROM revenue ORDER BY 1",
+        "north|2.125\nsouth|1.125",
+    );
+}
+
+#[test]
 fn views_that_select_no_key_are_copied() {
     let shop = Shop::start();
     let (copy, url) = second_database(&shop);
-    copy.sql("CREATE TABLE total (n int); CREATE TABLE hourly (window_start timestamp UNIQUE, n int); CREATE TABLE sizes (n int)");
+    copy.sql("CREATE TABLE total (n int, _row_id varchar(32) UNIQUE); CREATE TABLE hourly (window_start timestamp UNIQUE, n int); CREATE TABLE sizes (n int)");
     shop.sql(
         "CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n FROM payments;
         CREATE MATERIALIZED VIEW sizes AS SELECT count(*) AS n FROM sales GROUP BY shop;
