@@ -142,11 +142,14 @@ impl Format {
         options: &Options,
         fields: Vec<Field>,
     ) -> Result<Self, String> {
+        let lists = json::StrictJson::read_lists(prefix, options);
         let prefix = format!("{prefix}{name}.");
         let binlog = |tool| binlog_json::Settings::new(tool, &prefix, options, &fields);
         let syntax = match name {
             "json" => Syntax::Json(json::Settings::new(&prefix, options, &fields)?),
-            "json-strict" => Syntax::StrictJson(json::StrictJson::new(false, &fields)?),
+            "json-strict" => {
+                Syntax::StrictJson(json::StrictJson::new(false, &fields)?.with_lists(lists))
+            }
             "json-confluent" => Syntax::StrictJson(json::StrictJson::new(true, &fields)?),
             "connect-json" => Syntax::Connect,
             "debezium-json" => {
@@ -185,6 +188,7 @@ impl Format {
         if !REGISTRY_FORMATS.contains(&name) {
             return Self::new(name, prefix, options, fields);
         }
+        json::StrictJson::read_lists(prefix, options);
         let prefix = format!("{prefix}{name}.");
         let binding = bind(&prefix)?;
         let syntax = if name == "protobuf-confluent" {

@@ -106,6 +106,10 @@ pub trait Table: Send + Sync {
     fn with_record_columns(&self) -> Option<Arc<dyn Table>> {
         None
     }
+    /// Returns the table as some statements read it, if its types depend on their text.
+    fn as_read_by(&self, _statements: &str) -> Result<Option<Arc<dyn Table>>> {
+        Ok(None)
+    }
     /// Returns the view that it is.
     fn view(&self) -> Option<&View> {
         None

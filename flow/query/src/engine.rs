@@ -87,6 +87,8 @@ pub struct Engine {
     pub(crate) depth: usize,
     /// The [known columns](crate::View::known) of the innermost of those views.
     pub(crate) known: BTreeMap<String, Vec<String>>,
+    /// The statements that read the tables which it opens: a query, and the views on the way.
+    pub(crate) enclosing: String,
     memory_bytes: usize,
     /// Holds the memory pool. Built by the first query.
     runtime: Arc<OnceLock<Arc<RuntimeEnv>>>,
@@ -106,6 +108,7 @@ impl Engine {
             runtime: Arc::default(),
             depth: 0,
             known: BTreeMap::new(),
+            enclosing: String::new(),
             context: Arc::default(),
         }
     }
@@ -123,6 +126,7 @@ impl Engine {
         Self {
             depth: self.depth + 1,
             known: self.known.clone(),
+            enclosing: self.enclosing.clone(),
             context: Arc::clone(&self.context),
             ..self.with_catalog(Arc::clone(&self.catalog))
         }
@@ -459,13 +463,17 @@ impl Engine {
         empty: &[&str],
         has_record_columns: bool,
     ) -> Result<LogicalPlan> {
+        let enclosing = format!("{}{statement};", self.enclosing);
         rewrite(&mut statement, empty)?;
         dialect::translate(&mut statement)?;
         let statement = Extended::Statement(Box::new(statement));
         let mut state = self.context().state();
         let catalogs = MemoryCatalogProviderList::new();
         let namespace = Namespace {
-            engine: Arc::new(self.nested()),
+            engine: Arc::new(Self {
+                enclosing,
+                ..self.nested()
+            }),
             schema: DEFAULT_SCHEMA.to_owned(),
             has_record_columns,
         };

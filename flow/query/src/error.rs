@@ -77,6 +77,11 @@ impl Error {
         Self::new(code::RETRY, cause)
     }
 
+    /// Whether it is [such an error](Self::outdated).
+    pub fn is_outdated(&self) -> bool {
+        self.code == code::RETRY
+    }
+
     /// Whether DataFusion refuses two columns of one name.
     pub(crate) fn is_repeated_name(&self) -> bool {
         let texts = [

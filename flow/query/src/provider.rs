@@ -85,6 +85,7 @@ impl SchemaProvider for Namespace {
             let rows = self.engine.provider_of_view(name, view).await?;
             return Ok(Some(self.engine.without_later_columns(name, rows)?));
         }
+        let table = table.as_read_by(&self.engine.enclosing)?.unwrap_or(table);
         let extended = self
             .has_record_columns
             .then(|| record_columns::extended(&table));

@@ -3,6 +3,7 @@
 mod ast;
 mod catalog;
 mod command;
+pub mod documents;
 mod flink_functions;
 mod length;
 mod lines;

@@ -3,6 +3,7 @@
 
 mod columns;
 mod compact;
+mod document;
 mod encoded;
 mod postgres_text;
 mod read;

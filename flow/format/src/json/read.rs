@@ -8,9 +8,10 @@ use flow_model::column::Column;
 use flow_model::{DataType, Field, Need, Row, Value};
 
 use super::compact::compact;
+use super::document::document;
 use super::scan::{Label, Scanner};
 use super::shortcut::{Shortcut, put, read_into};
-use super::{Settings, encoded, postgres_text};
+use super::{Settings, StrictJson, encoded, postgres_text};
 use crate::{Decode, RecordError, Remark, scalar, text_of};
 
 /// How many members are tried in order before a name is looked up. Records may omit some.
@@ -21,6 +22,8 @@ const LOOKAHEAD: usize = 4;
 enum Shape {
     Unused,
     Scalar(DataType),
+    /// Any value, as the text of a `jsonb`.
+    Document,
     /// A scalar whose encoding the record's schema describes.
     Encoded(DataType, Box<Schema>),
     Array(Box<Shape>),
@@ -35,6 +38,8 @@ struct Members {
     by_name: HashMap<String, usize>,
     /// Whether a used member that is absent deserves a remark.
     expects_all: bool,
+    /// Whether reading fails at any other member.
+    is_closed: bool,
 }
 
 /// How one member of an object is recognized and converted.
@@ -75,6 +80,22 @@ impl Members {
                 .zip(0..)
                 .collect(),
             expects_all: false,
+            is_closed: false,
+        }
+    }
+
+    /// Marks the documents and the closed rows within the row at `path`.
+    fn guess(&mut self, json: &StrictJson, path: &str) {
+        self.is_closed = json.is_closed(path);
+        for member in &mut self.list {
+            let inner = StrictJson::path(path, &member.name);
+            match &mut member.shape {
+                Shape::Row(members) => members.guess(json, &inner),
+                Shape::Scalar(DataType::String) if path.is_empty() && json.is_document(&inner) => {
+                    (member.shape, member.shortcut) = (Shape::Document, Some(Shortcut::Nothing));
+                }
+                _ => {}
+            }
         }
     }
 }
@@ -107,7 +128,7 @@ impl Shape {
                     }
                 }
             }
-            Self::Unused | Self::Scalar(_) | Self::Encoded(..) => {}
+            Self::Unused | Self::Scalar(_) | Self::Document | Self::Encoded(..) => {}
         }
     }
 
@@ -138,6 +159,11 @@ impl Reader {
             members: Members::new(fields, need, settings.separator()),
             remark: Remark::default(),
         }
+    }
+
+    pub(super) fn with_guesses(mut self, json: &StrictJson) -> Self {
+        self.members.guess(json, "");
+        self
     }
 
     pub(crate) fn with_remark(mut self, remark: &Remark) -> Self {
@@ -182,8 +208,9 @@ impl Reader {
         for (member, column) in self.members.list.iter().zip(columns) {
             let [compact, spaced] = &member.openings;
             let start = compact.strip(rest).or_else(|| spaced.strip(rest));
-            if let Some(after) =
-                start.and_then(|it| read_into(it.strip_prefix(b" ").unwrap_or(it), column.as_mut()))
+            if !matches!(member.shape, Shape::Document)
+                && let Some(after) = start
+                    .and_then(|it| read_into(it.strip_prefix(b" ").unwrap_or(it), column.as_mut()))
             {
                 rest = after;
                 continue;
@@ -354,6 +381,8 @@ impl Pass<'_> {
                         next += self.run(scanner, &members.list[next..], &mut values[next..])?
                     }
                 }
+            } else if members.is_closed {
+                return None;
             } else {
                 scanner.skip(0)?;
             }
@@ -422,6 +451,7 @@ impl Pass<'_> {
     fn value(&mut self, scanner: &mut Scanner<'_>, shape: &Shape) -> Option<Value> {
         match (shape, scanner.peek()?) {
             (Shape::Unused, _) | (_, b'n') => scanner.skip(0).map(|()| Value::Null),
+            (Shape::Document, _) => document(scanner).map(Value::string),
             (Shape::Encoded(data_type, schema), _) => {
                 let is_lossless = self.settings.is_lossless;
                 let value =

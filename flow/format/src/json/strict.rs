@@ -1,16 +1,17 @@
 //! The formats `json-strict` and `json-confluent`, for columns that were inferred and not declared.
 //!
 //! Flink's `json` converts values to the column's type, so that 2.5 becomes 2. These never change a value: one that its column cannot
-//! hold is an error. Each record is one row. One that is not a JSON object is all NULL, or an error if it has a schema id.
+//! hold is an error. Each record is one row. One that is not a JSON object is an error too, unless it is blank or no field is read.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use flow_model::{DataType, Field, Need, Row, Value};
+use flow_model::{DataType, Field, Need, Options, Row, Value};
 use serde_json::Value as Json;
 use thalweg_text::encoding::without_mark;
 
 use super::compact::compact;
+use super::document::document;
 use super::scan::Scanner;
 use super::{Reader, Settings};
 use crate::{Decode, RecordError, text_of};
@@ -25,6 +26,18 @@ const OUTLINE_DEPTH_MAX: usize = 64;
 pub(crate) struct StrictJson {
     /// Whether the id of a JSON Schema precedes the text.
     pub(crate) has_schema_id: bool,
+    /// The values of the [`LISTS`], each with a semicolon at both ends.
+    documents: Option<String>,
+    unchecked: Option<String>,
+    closed: Option<String>,
+}
+
+/// The options that list fields: those that are `jsonb`, the only texts that take other values than
+/// strings, and the rows that must have no other members.
+const LISTS: [&str; 3] = ["documents", "unchecked", "closed"];
+
+fn lists(list: Option<&String>, path: &str) -> bool {
+    list.is_some_and(|it| it.contains(&format!(";{path};")))
 }
 
 /// Decodes JSON records, and refuses values that do not have their column's type.
@@ -34,7 +47,7 @@ pub(crate) struct StrictReader {
     pub(super) quick: Reader,
     pub(super) fields: Vec<Field>,
     pub(super) need: Need,
-    has_schema_id: bool,
+    json: StrictJson,
 }
 
 impl StrictJson {
@@ -45,8 +58,50 @@ impl StrictJson {
             }) => Err(format!(
                 "column `{name}`: JSON has no {data_type}; use the format 'json', which converts values"
             )),
-            None => Ok(Self { has_schema_id }),
+            None => Ok(Self {
+                has_schema_id,
+                documents: None,
+                unchecked: None,
+                closed: None,
+            }),
         }
+    }
+
+    /// Reads the [`LISTS`]. A table that has them from `LIKE` may have another format.
+    pub(crate) fn read_lists(scope: &str, options: &Options) -> [Option<String>; 3] {
+        LISTS.map(|name| {
+            let key = format!("{scope}json-strict.{name}");
+            let is_set = options.iter().any(|it| it.0 == key);
+            is_set.then(|| format!(";{};", options.get(&key).unwrap_or_default()))
+        })
+    }
+
+    pub(crate) fn with_lists(mut self, lists: [Option<String>; 3]) -> Self {
+        [self.documents, self.unchecked, self.closed] = lists;
+        self
+    }
+
+    /// Returns the path of a member of the row at `outer`, which is empty for the record.
+    pub(super) fn path(outer: &str, name: &str) -> String {
+        match outer {
+            "" => name.to_owned(),
+            _ => format!("{outer}.{name}"),
+        }
+    }
+
+    pub(super) fn is_document(&self, field: &str) -> bool {
+        lists(self.documents.as_ref(), field)
+    }
+
+    pub(super) fn is_closed(&self, path: &str) -> bool {
+        lists(
+            self.closed.as_ref(),
+            if path.is_empty() { "*" } else { path },
+        )
+    }
+
+    fn takes_any_value(&self, path: &str) -> bool {
+        self.unchecked.is_none() || lists(self.unchecked.as_ref(), path)
     }
 
     pub(crate) fn reader(&self, fields: &[Field], need: &Need) -> StrictReader {
@@ -55,10 +110,10 @@ impl StrictJson {
             ..Settings::default()
         };
         StrictReader {
-            quick: Reader::new(&settings, fields, need),
+            quick: Reader::new(&settings, fields, need).with_guesses(self),
             fields: fields.to_vec(),
             need: need.clone(),
-            has_schema_id: self.has_schema_id,
+            json: self.clone(),
         }
     }
 }
@@ -79,7 +134,7 @@ pub fn parse_record(record: &[u8]) -> Json {
 }
 
 /// Returns JSON with the types that `json-strict` finds in a record; null if it finds none. An
-/// integer that no column of numbers holds, such as 100000000000000000001, is a string.
+/// integer that no column of numbers holds, such as 100000000000000000001, is the largest `u64`.
 pub fn outline(record: &[u8]) -> Json {
     let mut scanner = scanner_of(text_of(record).unwrap_or_default());
     let json = outline_at(&mut scanner, 0).filter(|_| scanner.peek().is_none());
@@ -121,7 +176,7 @@ fn outline_at(scanner: &mut Scanner<'_>, depth: usize) -> Option<Json> {
                 (_, Ok(integer), _) => integer.into(),
                 (.., Some(double)) if double.is_finite() => double.into(),
                 (.., Some(_)) => f64::MAX.into(),
-                (.., None) => text.into(),
+                (.., None) => u64::MAX.into(),
             },
         },
     })
@@ -146,7 +201,7 @@ pub fn as_double(json: &Json) -> Option<f64> {
 impl Decode for StrictReader {
     fn decode(&self, record: &[u8], rows: &mut Vec<Row>) -> Result<(), RecordError> {
         let text = match record {
-            _ if !self.has_schema_id => record,
+            _ if !self.json.has_schema_id => record,
             [0, _, _, _, _, text @ ..] => text,
             _ => return Err(RecordError::without_schema_id()),
         };
@@ -156,20 +211,30 @@ impl Decode for StrictReader {
         }
 
         rows.truncate(before);
-        let json = text_of(text).ok().and_then(only_value);
-        if self.has_schema_id && !json.is_some_and(|it| it.starts_with('{') || it == "null") {
-            return Err(RecordError::new("the record is not a JSON object"));
-        }
-        let object = json.filter(|it| it.starts_with('{')).unwrap_or("{}");
-        rows.push(Row::insert(members(object, &self.fields, &self.need)?));
+        let is_used = (0..self.fields.len()).any(|at| self.need.field(at).any());
+        let is_blank = text.trim_ascii().is_empty();
+        let object = match self.json.has_schema_id || (is_used && !is_blank) {
+            true => only_object(text)?,
+            false => "{}",
+        };
+        let values = self.json.members(object, &self.fields, &self.need, "")?;
+        rows.push(Row::insert(values));
         Ok(())
     }
 }
 
-/// Returns the text without the white space around it, if it is one JSON value.
-fn only_value(text: &str) -> Option<&str> {
-    let mut scanner = scanner_of(text);
-    scanner.value_text().filter(|_| scanner.peek().is_none())
+/// Returns the text of a record without the white space around it, if it is one JSON object or null.
+fn only_object(record: &[u8]) -> Result<&str, RecordError> {
+    let mut scanner = scanner_of(text_of(record)?);
+    let cause = match scanner.value_text().filter(|_| scanner.peek().is_none()) {
+        Some("null") => return Ok("{}"),
+        Some(json) if json.starts_with('{') => return Ok(json),
+        Some(_) => String::new(),
+        None => format!(": malformed JSON at byte {}", scanner.at),
+    };
+    Err(RecordError::new(format!(
+        "the record is not a JSON object{cause}; `_value` has its text"
+    )))
 }
 
 /// Returns the names and the texts of the members of a valid object, or the elements of an array.
@@ -183,16 +248,6 @@ fn parts(json: &str) -> Vec<(Cow<'_, str>, &str)> {
         scanner.value_text().map(|it| parts.push((name, it)))
     });
     parts
-}
-
-fn members(object: &str, fields: &[Field], need: &Need) -> Result<Vec<Value>, RecordError> {
-    let members = HashMap::<_, _>::from_iter(parts(object));
-    let member = |(index, field): (usize, &Field)| {
-        let json = members.get(field.name.as_str()).unwrap_or(&"null");
-        convert(json, &field.data_type, need.field(index))
-            .map_err(|error| error.within(&field.name))
-    };
-    fields.iter().enumerate().map(member).collect()
 }
 
 /// Prints a valid value. Jobs have such texts in their state, so they are those of `serde_json`
@@ -217,44 +272,91 @@ fn printed(json: &str) -> Option<String> {
     }
 }
 
-/// Converts the text of a valid value. STRING holds every value, as JSON text.
-fn convert(json: &str, data_type: &DataType, need: &Need) -> Result<Value, RecordError> {
-    let whole = |number: f64| {
-        (number.fract() == 0.0 && number.abs() < EXACT_INTEGER_MAX).then_some(number as i64)
-    };
-    let mut scanner = scanner_of(json);
-    let value = match (data_type, scanner.peek()) {
-        _ if json == "null" || !need.any() => Some(Value::Null),
-        (DataType::String, Some(b'"')) => scanner.string().map(Value::string),
-        (DataType::String, _) => printed(json).map(Value::string),
-        (DataType::Boolean, _) => json.parse().ok().map(Value::Bool),
-        (DataType::BigInt, _) => {
-            (json.parse().ok().or_else(|| whole(json.parse().ok()?))).map(Value::Int)
-        }
-        (DataType::Double, _) => double_of(json).map(Value::Double),
-        (DataType::Array(element), Some(b'[')) => {
-            let items = parts(json).into_iter();
-            let items = items.map(|(_, it)| convert(it, element, &Need::All));
-            Some(items.collect::<Result<_, _>>()?)
-        }
-        (DataType::Map(_, value_type), Some(b'{')) => {
-            // A repeated key has its first position and its last value.
-            let parts = parts(json);
-            let mut last = HashMap::<_, _>::from_iter(parts.iter().map(|it| (&it.0, it.1)));
-            let entries = parts.iter().filter_map(|(key, _)| {
-                let value = convert(last.remove(key)?, value_type, &Need::All);
-                Some(value.map(|it| (Value::string(key), it)))
-            });
-            Some(Value::map(entries.collect::<Result<_, RecordError>>()?))
-        }
-        (DataType::Row(fields), Some(b'{')) => {
-            Some(Value::List(members(json, fields, need)?.into()))
-        }
-        _ => None,
-    };
-    value.ok_or_else(|| {
-        RecordError::new(format!(
-            "its value is not {data_type}; declare a table with a wider type"
-        ))
-    })
+impl StrictJson {
+    fn members(
+        &self,
+        object: &str,
+        fields: &[Field],
+        need: &Need,
+        path: &str,
+    ) -> Result<Vec<Value>, RecordError> {
+        let mut members = HashMap::<_, _>::from_iter(parts(object));
+        let member = |(index, field): (usize, &Field)| {
+            let (json, need) = (members.remove(field.name.as_str()), need.field(index));
+            let Some(json) = json.filter(|it| *it != "null" && need.any()) else {
+                return Ok(Value::Null);
+            };
+            if path.is_empty()
+                && field.data_type == DataType::String
+                && self.is_document(&field.name)
+            {
+                return Ok(document(&mut scanner_of(json)).map_or(Value::Null, Value::string));
+            }
+            self.convert(json, &field.data_type, need, &Self::path(path, &field.name))
+                .map_err(|error| error.within(&field.name))
+        };
+        let values = fields
+            .iter()
+            .enumerate()
+            .map(member)
+            .collect::<Result<_, _>>()?;
+
+        let is_whole = (path.is_empty() || *need == Need::All) && self.is_closed(path);
+        let others = members.iter().filter(|it| is_whole && *it.1 != "null");
+        match others.map(|it| it.0).min() {
+        Some(name) => Err(RecordError::new(
+            "the sample did not have it; name only the fields that you need, or read them all with -> from `_value::jsonb`",
+        )
+        .within(name)),
+        None => Ok(values),
+    }
+    }
+
+    /// Converts the text of a valid value.
+    fn convert(
+        &self,
+        json: &str,
+        data_type: &DataType,
+        need: &Need,
+        path: &str,
+    ) -> Result<Value, RecordError> {
+        let whole = |number: f64| {
+            (number.fract() == 0.0 && number.abs() < EXACT_INTEGER_MAX).then_some(number as i64)
+        };
+        let mut scanner = scanner_of(json);
+        let value = match (data_type, scanner.peek()) {
+            _ if json == "null" || !need.any() => Some(Value::Null),
+            (DataType::String, Some(b'"')) => scanner.string().map(Value::string),
+            (DataType::String, _) if self.takes_any_value(path) => printed(json).map(Value::string),
+            (DataType::Boolean, _) => json.parse().ok().map(Value::Bool),
+            (DataType::BigInt, _) => {
+                (json.parse().ok().or_else(|| whole(json.parse().ok()?))).map(Value::Int)
+            }
+            (DataType::Double, _) => double_of(json).map(Value::Double),
+            (DataType::Array(element), Some(b'[')) => {
+                let items = parts(json).into_iter();
+                let items = items.map(|(_, it)| self.convert(it, element, &Need::All, path));
+                Some(items.collect::<Result<_, _>>()?)
+            }
+            (DataType::Map(_, value_type), Some(b'{')) => {
+                // A repeated key has its first position and its last value.
+                let parts = parts(json);
+                let mut last = HashMap::<_, _>::from_iter(parts.iter().map(|it| (&it.0, it.1)));
+                let entries = parts.iter().filter_map(|(key, _)| {
+                    let value = self.convert(last.remove(key)?, value_type, &Need::All, path);
+                    Some(value.map(|it| (Value::string(key), it)))
+                });
+                Some(Value::map(entries.collect::<Result<_, RecordError>>()?))
+            }
+            (DataType::Row(fields), Some(b'{')) => {
+                Some(Value::List(self.members(json, fields, need, path)?.into()))
+            }
+            _ => None,
+        };
+        value.ok_or_else(|| {
+            RecordError::new(format!(
+                "its value is not {data_type}; declare a table with a wider type"
+            ))
+        })
+    }
 }

@@ -15,6 +15,9 @@ use super::type_rules::Class::{Int, Json, Other, Text};
 use super::type_rules::is_jsonb;
 use crate::Result;
 
+/// Gives the text from which a `jsonb` is cast, so that `"25"` is a number too.
+pub(super) const SCALAR: &str = "dialect_jsonb_scalar";
+
 const JSON: Returns = |it| match is_jsonb(&it.types[0]) {
     true => TextType::Jsonb.data_type(),
     false => TextType::Json.data_type(),
@@ -30,6 +33,7 @@ pub(super) const OVERLOADS: &[Overload] = &[
     overload("#>>", &[Other, Other], TEXT, |a| unquoted(at_path(a)?)),
     overload("dialect_jsonb->", &[Other, Int], JSON, jsonb_element),
     overload("dialect_jsonb->>", &[Other, Int], TEXT, |a| unquoted(jsonb_element(a)?)),
+    overload(SCALAR, &[Json], TEXT, |a| unquoted(a[0].clone())),
     overload("dialect_comparable", &[Json], TEXT, |a| Ok(jsonb::key(a[0].text()?).map_err(invalid)?.into())),
 ];
 

@@ -102,9 +102,20 @@ pub(crate) fn as_shown(expr: Expr, to: DataType) -> Expr {
     cast_call(expr, Target::shown_as(to))
 }
 
+/// The text of a `jsonb` has quotes around its strings, so it must not pass for them.
+fn check_not_jsonb(data_type: &DataType) -> Result<()> {
+    let message = "this operation does not take jsonb; cast the value, as in x::numeric, or take its text with x #>> '{}'";
+    match is_jsonb(data_type) {
+        true => Err(super::invalid(message).into()),
+        false => Ok(()),
+    }
+}
+
 /// Converts a `char(n)` or `json` to text.
 fn make_text(expr: &mut Expr, how: fn(Expr, DataType) -> Expr, schema: &DFSchema) -> Result<()> {
-    if TextType::of(&expr.get_type(schema)?).is_some() {
+    let own = expr.get_type(schema)?;
+    check_not_jsonb(&own)?;
+    if TextType::of(&own).is_some() {
         *expr = how(std::mem::take(expr), DataType::Utf8);
     }
     Ok(())
@@ -151,6 +162,15 @@ fn explicit_cast(expr: Expr, target: Target, schema: &DFSchema) -> Result<Expr> 
     let arrow_cast = |expr, to| Expr::Cast(Cast::new(Box::new(expr), to));
     let (from, to) = (expr.get_type(schema)?, target.data_type.clone());
     match (Class::of(&from), Class::of(&to)) {
+        (_, Int) if is_jsonb(&from) => {
+            let text = call(super::json::SCALAR, vec![expr]);
+            cast(convert(text, UNCONSTRAINED), target, schema)
+        }
+        (_, Bool | Numeric | Float | Date | Timestamp | Class::Time | Class::Interval)
+            if is_jsonb(&from) =>
+        {
+            cast(call(super::json::SCALAR, vec![expr]), target, schema)
+        }
         (Int, Timestamp) => {
             let unit = match target.limit {
                 Some(3) => TimeUnit::Millisecond,
@@ -827,6 +847,7 @@ fn adapt(name: &str, arguments: &mut [Expr], schema: &DFSchema) -> Result<()> {
     // It would compute with a form of the dialect, so it gets what other clients get.
     for argument in arguments {
         let own = argument.get_type(schema)?;
+        check_not_jsonb(&own)?;
         if let Some(to) = portable_type(&own).filter(|_| is_encoded(element_type(&own))) {
             *argument = convert(std::mem::take(argument), to);
         }

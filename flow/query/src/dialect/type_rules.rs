@@ -224,9 +224,11 @@ pub(super) fn common_integer(types: &[DataType]) -> DataType {
     }
 }
 
-/// As [`portable_type`], for a client that prints text. There a decimal keeps its own scale.
+/// As [`portable_type`], for a client that prints text. There a decimal keeps its own scale, and
+/// a `jsonb` is no string.
 pub(crate) fn printed_type(data_type: &DataType) -> Option<DataType> {
     match element_type(data_type) {
+        _ if is_jsonb(data_type) => None,
         DataType::Decimal256(_, VARIABLE_SCALE) => None,
         _ => portable_type(data_type),
     }

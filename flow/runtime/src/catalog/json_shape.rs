@@ -1,11 +1,14 @@
 //! Column types inferred from JSON values.
 
 use flow_format::json::as_double;
-use flow_model::{DataType, Field};
+use flow_model::{DataType, Field, Options};
+use flow_sql::documents::{DOCUMENTS, UNCHECKED, set_list};
 use serde_json::Value as Json;
 
-/// Over all levels, since objects that are used as maps never stop having new fields.
+/// Of the record, and within each of its fields. Objects that are used as maps never stop having new ones.
 const FIELDS_MAX: usize = 1000;
+/// Within all fields of the record.
+const MEMBERS_MAX: usize = 5000;
 /// Deeper values are JSON text.
 const DEPTH_MAX: usize = 8;
 
@@ -17,6 +20,8 @@ enum Shape {
     Scalar(DataType),
     /// BIGINT, with a value that no double holds.
     LargeInteger,
+    /// No other shape holds them.
+    Mixed,
     Array(Box<Shape>),
     Object(Vec<(String, Shape)>),
 }
@@ -30,32 +35,101 @@ pub struct UntypedField {
     pub path: Vec<usize>,
 }
 
+/// The columns that a sample suggests. Each record is checked against them.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Guess {
+    /// The columns, with a ROW for each object.
+    pub fields: Vec<Field>,
+    /// The objects, the arrays and the fields with several types.
+    pub(super) documents: Vec<String>,
+    /// The paths of the texts that are no strings, or not only.
+    pub(super) unchecked: Vec<String>,
+}
+
+impl Guess {
+    pub(super) fn set_options(&self, options: &mut Options) {
+        set_list(options, DOCUMENTS, &self.documents);
+        options.set(UNCHECKED, self.unchecked.join(";"));
+    }
+
+    /// Whether no field of a record was left out for lack of room.
+    pub fn has_all_fields(&self) -> bool {
+        self.fields.len() < FIELDS_MAX
+    }
+
+    /// Whether a column's values have several types.
+    pub fn is_mixed(&self, column: usize) -> bool {
+        self.fields.get(column).is_some_and(|it| {
+            let name = flow_sql::field_of_column(&it.name);
+            it.data_type == DataType::String && self.documents.iter().any(|it| it == name)
+        })
+    }
+}
+
 /// The fields of the JSON objects in a topic.
 #[derive(Default)]
 pub(super) struct JsonShape {
-    root: Shape,
-    field_count: usize,
+    /// Each has its name, and the number of members within it.
+    fields: Vec<(String, Shape, usize)>,
+    member_count: usize,
 }
 
 impl JsonShape {
     pub(super) fn learn(&mut self, value: &Json) {
-        if value.is_object() {
-            self.root.learn(value, 0, &mut self.field_count);
+        for (name, member) in value.as_object().into_iter().flatten() {
+            let known = self.fields.iter().position(|it| it.0 == *name);
+            let index = known.unwrap_or(self.fields.len());
+            if known.is_none() && index < FIELDS_MAX {
+                self.fields.push((name.clone(), Shape::Unknown, 0));
+            }
+            if let Some((_, shape, count)) = self.fields.get_mut(index) {
+                let before = (FIELDS_MAX - *count).min(MEMBERS_MAX - self.member_count);
+                let mut room = before;
+                shape.learn(member, 1, &mut room);
+                *count += before - room;
+                self.member_count += before - room;
+            }
         }
     }
 
     pub(super) fn fields(&self) -> Vec<Field> {
-        match self.root.data_type() {
-            DataType::Row(fields) => fields.to_vec(),
-            _ => Vec::new(),
+        let fields = self.fields.iter();
+        fields
+            .map(|it| Field::new(&it.0, it.1.data_type()))
+            .collect()
+    }
+
+    pub(super) fn guess(&self) -> Guess {
+        let mut guess = Guess {
+            fields: as_columns(self.fields()),
+            ..Guess::default()
+        };
+        for (name, shape, _) in &self.fields {
+            if matches!(shape, Shape::Mixed | Shape::Array(_) | Shape::Object(_)) {
+                guess.documents.push(name.clone());
+            }
+            shape.add_unchecked(name, &mut guess.unchecked);
         }
+        guess
     }
 
     pub(super) fn untyped(&self) -> Vec<UntypedField> {
-        let mut found = self.root.untyped();
-        found.retain(|it| !it.path.is_empty());
-        found
+        untyped_within(self.fields.iter().map(|it| (&it.0, &it.1)))
     }
+}
+
+fn untyped_within<'a>(fields: impl Iterator<Item = (&'a String, &'a Shape)>) -> Vec<UntypedField> {
+    let mut found = Vec::new();
+    for (at, (name, shape)) in fields.enumerate() {
+        found.extend(shape.untyped().into_iter().map(|inner| UntypedField {
+            name: match inner.path.is_empty() {
+                true => name.clone(),
+                false => format!("{name}.{}", inner.name),
+            },
+            path: [vec![at], inner.path].concat(),
+        }));
+    }
+    found
 }
 
 impl Shape {
@@ -66,24 +140,26 @@ impl Shape {
                 path: Vec::new(),
             }],
             Self::Array(element) => element.untyped(),
-            Self::Object(fields) => {
-                let mut found = Vec::new();
-                for (at, (name, shape)) in fields.iter().enumerate() {
-                    found.extend(shape.untyped().into_iter().map(|inner| UntypedField {
-                        name: match inner.path.is_empty() {
-                            true => name.clone(),
-                            false => format!("{name}.{}", inner.name),
-                        },
-                        path: [vec![at], inner.path].concat(),
-                    }));
-                }
-                found
-            }
-            Self::Scalar(_) | Self::LargeInteger => Vec::new(),
+            Self::Object(fields) => untyped_within(fields.iter().map(|it| (&it.0, &it.1))),
+            Self::Scalar(_) | Self::LargeInteger | Self::Mixed => Vec::new(),
         }
     }
 
-    fn learn(&mut self, value: &Json, depth: usize, field_count: &mut usize) {
+    fn add_unchecked(&self, path: &str, paths: &mut Vec<String>) {
+        match self {
+            Self::Array(element) => element.add_unchecked(path, paths),
+            Self::Object(fields) if !fields.is_empty() => {
+                for (name, shape) in fields {
+                    shape.add_unchecked(&format!("{path}.{name}"), paths);
+                }
+            }
+            Self::Unknown | Self::Mixed | Self::Object(_) => paths.push(path.to_owned()),
+            Self::Scalar(_) | Self::LargeInteger => {}
+        }
+    }
+
+    /// `room` is the number of members that it may add.
+    fn learn(&mut self, value: &Json, depth: usize, room: &mut usize) {
         use DataType::{BigInt, Boolean, Double};
         if matches!(self, Self::Unknown) && depth < DEPTH_MAX {
             match value {
@@ -103,19 +179,19 @@ impl Shape {
             }
             (Self::Array(element), Json::Array(items)) => items
                 .iter()
-                .for_each(|item| element.learn(item, depth + 1, field_count)),
+                .for_each(|item| element.learn(item, depth + 1, room)),
             (Self::Object(fields), Json::Object(members)) => {
                 for (name, member) in members {
                     let index = fields
                         .iter()
                         .position(|(known, _)| known == name)
                         .unwrap_or(fields.len());
-                    if index == fields.len() && *field_count < FIELDS_MAX {
-                        *field_count += 1;
+                    if index == fields.len() && *room > 0 {
+                        *room -= 1;
                         fields.push((name.clone(), Self::Unknown));
                     }
                     if let Some((_, shape)) = fields.get_mut(index) {
-                        shape.learn(member, depth + 1, field_count);
+                        shape.learn(member, depth + 1, room);
                     }
                 }
             }
@@ -126,7 +202,10 @@ impl Shape {
             (Self::Unknown | Self::Scalar(BigInt), _) if value.is_f64() => {
                 *self = Self::Scalar(Double)
             }
-            _ => *self = Self::Scalar(DataType::String),
+            (Self::Unknown | Self::Scalar(DataType::String), Json::String(_)) => {
+                *self = Self::Scalar(DataType::String)
+            }
+            _ => *self = Self::Mixed,
         }
     }
 
@@ -141,7 +220,7 @@ impl Shape {
                     .map(|(name, shape)| Field::new(name, shape.data_type()))
                     .collect(),
             ),
-            Self::Unknown | Self::Object(_) => DataType::String,
+            Self::Unknown | Self::Mixed | Self::Object(_) => DataType::String,
         }
     }
 }

@@ -8,6 +8,7 @@ pub mod fixtures;
 #[cfg(test)]
 mod fuzzing;
 mod iceberg;
+pub(crate) mod json_follow;
 mod json_shape;
 mod live;
 mod outputs;

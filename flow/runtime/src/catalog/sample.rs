@@ -12,8 +12,8 @@ use flow_state::{Error, Result, clock};
 use futures::TryStreamExt;
 use thalweg_client::{Fetched, OffsetAt};
 
-pub use super::json_shape::UntypedField;
-use super::json_shape::{JsonShape, as_columns};
+use super::json_shape::JsonShape;
+pub use super::json_shape::{Guess, UntypedField};
 use super::lock;
 use super::records::{Extent, Records};
 use super::stored::TableStates;
@@ -212,20 +212,22 @@ impl Sample {
         })
     }
 
-    /// Returns those of [`Self::json_fields`], at any depth, that have had only NULLs.
+    /// Returns those of the [guessed](Self::guess) fields, at any depth, that have had only NULLs.
     pub(crate) fn untyped_fields(&self) -> Vec<UntypedField> {
         self.shape.untyped()
     }
 
-    /// Returns the fields of the values that are JSON objects.
-    pub fn json_fields(&self) -> Vec<Field> {
-        match self.shape.fields() {
-            // An empty captured topic already has the columns of its events.
-            none if none.is_empty() && self.newest.described.is_some() => ["before", "after", "op"]
-                .map(|it| Field::new(it, flow_model::DataType::String))
-                .into(),
-            fields => as_columns(fields),
+    /// Returns the columns of the values that are JSON objects.
+    pub fn guess(&self) -> Guess {
+        let mut guess = self.shape.guess();
+        // An empty captured topic already has the columns of its events.
+        if guess.fields.is_empty() && self.newest.described.is_some() {
+            guess.unchecked = ["before", "after", "op"].map(str::to_owned).into();
+            let names = guess.unchecked.iter();
+            guess.fields =
+                Vec::from_iter(names.map(|it| Field::new(it, flow_model::DataType::String)));
         }
+        guess
     }
 }
 

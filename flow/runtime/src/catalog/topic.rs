@@ -14,7 +14,7 @@ use flow_sql::{DERIVED_KEY, KEY_COLUMN, ROW_PER_RECORD, TYPED_SCHEMA};
 use flow_state::Result;
 use flow_state::cluster::ClusterConfig;
 
-use super::json_shape::{UntypedField, as_columns};
+use super::json_shape::{Guess, UntypedField, as_columns};
 use super::lock;
 use super::sample::{Framing, Sample};
 
@@ -41,10 +41,8 @@ pub struct TopicDefinition {
     pub latest: Option<Table>,
     /// The database's type of each text column of `typed` that does not compare as text.
     pub source_types: BTreeMap<String, String>,
-    /// The number of its first columns that come from the value.
-    pub value_width: usize,
-    /// Whether those were inferred from JSON, and not from a schema.
-    pub is_sampled: bool,
+    /// Its first columns, if they were inferred from JSON, and not from a schema.
+    pub guess: Option<Guess>,
     /// Those of them, at any depth, that have had only NULLs.
     pub untyped: Vec<UntypedField>,
     /// Such fields of `typed`, if its types are inferred too.
@@ -113,12 +111,12 @@ impl TopicDefinition {
         cluster: &ClusterConfig,
         readable: Option<&BTreeSet<String>>,
     ) -> Result<Self> {
-        let (mut keys, mut values, json_fields, mut untyped) = {
+        let (mut keys, mut values, guess, mut untyped) = {
             let sample = lock(sample);
             (
                 sample.keys.clone(),
                 sample.values.clone(),
-                sample.json_fields(),
+                sample.guess(),
                 sample.untyped_fields(),
             )
         };
@@ -138,7 +136,10 @@ impl TopicDefinition {
         let url = registry::url_of_process(&cluster.properties);
         match &value {
             Some(value) => value.set_format(&mut options, "value.", &url),
-            None => options.set("value.format", "json-strict"),
+            None => {
+                options.set("value.format", "json-strict");
+                guess.set_options(&mut options);
+            }
         }
         let key_type = key
             .as_ref()
@@ -154,7 +155,7 @@ impl TopicDefinition {
             options.set("key.as-row", "true");
         }
 
-        let mut fields = value.as_ref().map_or(json_fields, |it| {
+        let mut fields = value.as_ref().map_or(guess.fields.clone(), |it| {
             as_columns(fields_of(&it.columns.data_type))
         });
         let value_width = fields.len();
@@ -232,8 +233,7 @@ impl TopicDefinition {
             typed,
             latest,
             source_types,
-            value_width,
-            is_sampled: value.is_none(),
+            guess: value.is_none().then_some(guess),
             untyped_in_rows,
             untyped,
             ambiguity: ambiguity.or(of_parent).or(of_filter),

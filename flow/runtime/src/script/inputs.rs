@@ -8,6 +8,7 @@ use flow_state::Result;
 use flow_state::cluster::ClusterConfig;
 
 use super::Script;
+use crate::catalog::json_follow::follow_documents;
 use crate::catalog::{Current, Found, LiveCatalog, PinnedCatalog, Sampling};
 use crate::job::{BadRecord, Job};
 use crate::state::tables::PublishedTable;
@@ -113,6 +114,7 @@ fn redeclared(
                 || key(&now.table).contains(&*it.name)
         });
     }
+    let is_outgrown = follow_documents(source, &now.table, &mut table);
     let place = |at: &usize| {
         table
             .columns
@@ -179,7 +181,7 @@ fn redeclared(
         .any(|it| old.options.get(it) != new.table.options.get(it));
     match now.is_declared {
         true => has_other_column || has_other_kind,
-        false => has_other_column && !has_other_kind,
+        false => (has_other_column || is_outgrown) && !has_other_kind,
     }
     .then_some(text)
 }

@@ -9,6 +9,7 @@ mod expression;
 mod function;
 mod hints;
 mod literal;
+mod mentions;
 mod pattern;
 mod postgres;
 mod query;

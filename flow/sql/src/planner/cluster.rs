@@ -68,6 +68,8 @@ pub(crate) struct Cluster {
     pub(super) retracts_errors: bool,
     /// Whether any statement or view so far has had the name of a metadata column.
     pub(super) names_metadata: bool,
+    /// What the statements and views so far do with each name.
+    pub(super) mentions: crate::documents::Mentions,
     /// Whether the cluster's tables have those columns.
     pub(super) has_record_columns: bool,
     /// Whether the statement names a field without its ROW, as `amount` for `payload.amount`.
@@ -110,6 +112,7 @@ impl Cluster {
     }
 
     pub(super) fn note_metadata(&mut self, parser: &Parser) {
+        self.mentions.add(parser, self.view_depth > 0);
         self.names_metadata |= parser.has_name(|it| crate::catalog::METADATA_COLUMNS.contains(&it));
     }
 

@@ -11,8 +11,8 @@ use super::catalog::Entry;
 use super::graph::{event_clock, leaf, plain};
 use super::hidden_key::CONSTANT;
 use super::rewrite::{as_int, parts};
-use crate::ast::{ColumnDefinition, Name};
-use crate::{Access, At, HIDDEN_KEY, Result, fail, hidden_key};
+use crate::ast::{ColumnDefinition, Declared, Name};
+use crate::{Access, At, HIDDEN_KEY, Result, documents, fail, hidden_key};
 
 impl Planner<'_> {
     /// A `versioned` table is the right side of a temporal join, which takes upserts as they are.
@@ -51,8 +51,20 @@ impl Planner<'_> {
         self.cluster.reads_watermark |= self
             .cluster_table(name)
             .is_some_and(|it| it.watermark.is_some());
-        let (definition, (mut table, mut types)) =
+        let (mut definition, (mut table, mut types)) =
             (self.definition(name)?, self.stored(name, hints, false)?);
+        if self.cluster.is_exact() {
+            for at in self.cluster.mentions.apply_for_job(&mut table) {
+                let column = &table.columns[at];
+                types[at] = Declared::plain(column.data_type.clone());
+                if column.data_type == DataType::String {
+                    let jsonb = (column.name.clone(), SourceType::Jsonb);
+                    definition.source_types.push(jsonb);
+                }
+            }
+        } else {
+            documents::set_list(&mut table.options, documents::DOCUMENTS, &[]);
+        }
         self.add_iceberg_read_settings(&mut table.options);
         let changelog = self.connectors.source(&table).at(table.position)?;
         let normalizes = changelog == Changelog::Upsert

@@ -63,12 +63,16 @@ impl Untyped {
         if self.fields.is_empty() {
             return Vec::new();
         }
-        let current = lock(&self.sample).json_fields();
+        let guess = lock(&self.sample).guess();
+        let current = &guess.fields;
         let row = match current.iter().find(|it| it.name == "after") {
             Some(after) if self.is_in_events => after.data_type.clone(),
-            _ => DataType::Row(current.into()),
+            _ => DataType::Row(current[..].into()),
         };
-        let numbers = self.fields.iter().filter(|it| is_number(&row, &it.path));
+        let numbers = self.fields.iter().filter(|it| {
+            is_number(&row, &it.path)
+                || (!self.is_in_events && it.path.len() == 1 && guess.is_mixed(it.path[0]))
+        });
         let name = |it: &UntypedField| {
             let column = &columns[it.path[0]].name;
             // The column of a field such as `_offset` has another name.

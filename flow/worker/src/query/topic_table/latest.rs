@@ -6,26 +6,52 @@ use flow_model::{Field, SourceType};
 use flow_query::{Chunk, Scan, Table};
 use flow_runtime::catalog::lock;
 use flow_runtime::catalog::topic::TopicDefinition;
+use flow_sql::documents::Mentions;
 use flow_state::Result;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 
-use super::{ADVICE, Learned, has_other_types};
+use super::{ADVICE, Learned, Read, Sampled};
 use crate::query::job_table::JobTable;
 use crate::query::reading::Reading;
-use crate::query::row_store::LazyStore;
-use crate::query::untyped::Untyped;
+use crate::query::row_store::{LazyStore, RowStore};
+
+/// Statements can read the objects of a topic in different ways, each of which needs a copy.
+const COPIES_MAX: usize = 4;
 
 /// Such a table as one query reads it.
 pub(super) struct LatestRecords {
     rows: Arc<dyn Table>,
     learned: Arc<Learned>,
-    /// The number of the first fields that were inferred from JSON values.
-    sampled_width: usize,
+    reading: Arc<Reading>,
+    store: Arc<RowStore>,
+    sampled: Option<Arc<Sampled>>,
+}
+
+/// Returns the copy of earlier queries if they had the same definition, and otherwise a new one.
+fn shared(
+    read: Read,
+    is_sampled: bool,
+    learned: &Learned,
+    reading: &Arc<Reading>,
+    store: &Arc<RowStore>,
+) -> Result<Arc<dyn Table>> {
+    let mut copies = lock(&learned.latest);
+    let shared = match copies.iter().position(|it| it.has_definition(&read.table)) {
+        Some(at) => copies.remove(at),
+        None => {
+            let (records, store) = (Arc::clone(&reading.records), Arc::clone(store));
+            let mut new = JobTable::new(read.table, read.source_types, false, records, store)?;
+            new.inferred = is_sampled.then_some(read.untyped);
+            Arc::new(new)
+        }
+    };
+    copies.insert(0, Arc::clone(&shared));
+    copies.truncate(if is_sampled { COPIES_MAX } else { 1 });
+    Ok(shared.for_query(Arc::clone(reading)))
 }
 
 impl LatestRecords {
-    /// Opens `table`, with the copy of earlier queries if they had the same definition.
     pub(super) async fn open(
         table: flow_plan::Table,
         topic: &TopicDefinition,
@@ -33,23 +59,23 @@ impl LatestRecords {
         reading: &Arc<Reading>,
         store: &Arc<LazyStore>,
     ) -> Result<Self> {
-        let is_sampled = topic.is_sampled && topic.typed.is_none();
-        let known = lock(&learned.latest).clone();
-        let shared = match known.filter(|it| it.has_definition(&table)) {
-            Some(shared) => shared,
-            None => {
-                let (records, store) = (Arc::clone(&reading.records), store.get().await?);
-                let types = topic.source_types.clone();
-                let mut new = JobTable::new(table, types, false, records, Arc::clone(store))?;
-                new.inferred =
-                    is_sampled.then(|| Untyped::new(&learned.sample, topic.untyped.clone(), false));
-                Arc::clone(lock(&learned.latest).insert(Arc::new(new)))
-            }
+        let store = Arc::clone(store.get().await?);
+        let sampled = Sampled::of(&table, topic).filter(|_| topic.typed.is_none());
+        // No statement is known yet, so each object is the ROW that `DESCRIBE` shows.
+        let read = match &sampled {
+            Some(sampled) => sampled.read_by(&Mentions::of_rows(), learned),
+            None => Read {
+                table,
+                source_types: topic.source_types.clone(),
+                untyped: Arc::default(),
+            },
         };
         Ok(Self {
-            rows: shared.for_query(Arc::clone(reading)),
+            rows: shared(read, sampled.is_some(), learned, reading, &store)?,
             learned: Arc::clone(learned),
-            sampled_width: if is_sampled { topic.value_width } else { 0 },
+            reading: Arc::clone(reading),
+            store,
+            sampled,
         })
     }
 }
@@ -67,15 +93,27 @@ impl Table for LatestRecords {
         self.rows.source_type(column)
     }
 
+    fn as_read_by(&self, statements: &str) -> flow_query::Result<Option<Arc<dyn Table>>> {
+        let Some(sampled) = &self.sampled else {
+            return Ok(None);
+        };
+        let read = sampled.read_by(&Mentions::of(statements), &self.learned);
+        Ok(Some(Arc::new(Self {
+            rows: shared(read, true, &self.learned, &self.reading, &self.store)?,
+            learned: Arc::clone(&self.learned),
+            reading: Arc::clone(&self.reading),
+            store: Arc::clone(&self.store),
+            sampled: Some(Arc::clone(sampled)),
+        })))
+    }
+
     fn scan(self: Arc<Self>, scan: Scan) -> BoxStream<'static, flow_query::Result<Chunk>> {
         let chunks = Arc::clone(&self.rows).scan(scan);
-        let retry_if_widened = move |error| {
-            let inferred = &self.fields()[..self.sampled_width];
-            match has_other_types(&lock(&self.learned.sample), inferred) {
+        let retry_if_widened =
+            move |error| match (self.sampled.iter()).any(|it| it.is_outdated(&self.learned)) {
                 true => flow_query::Error::outdated(format!("{error}, {ADVICE}")),
                 false => error,
-            }
-        };
+            };
         chunks.map_err(retry_if_widened).boxed()
     }
 }

@@ -4,16 +4,17 @@ mod decoder;
 mod latest;
 mod scan;
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex};
 
 use flow_kafka::table::{TableFormat, registry};
 use flow_model::{DataType, Field, Need, SourceType, Value};
 use flow_plan::Column;
 use flow_query::{Chunk, Rows, Scan, Table};
-use flow_runtime::catalog::sample::Sample;
+use flow_runtime::catalog::sample::{Guess, Sample, UntypedField};
 use flow_runtime::catalog::topic::{TIMESTAMP, TopicDefinition};
 use flow_runtime::catalog::{Rights, lock};
+use flow_sql::documents::{CLOSED, Mentions};
 use flow_sql::{KEY_COLUMN, ROW_PER_RECORD};
 use flow_state::cluster::ClusterConfig;
 use flow_state::{Error, Result};
@@ -40,8 +41,8 @@ pub(super) struct Learned {
     sample: Arc<Mutex<Sample>>,
     /// The rows of its change events, without and with the metadata of their records.
     rows: [SharedCopy; 2],
-    /// The last record of each key, if the topic is compacted.
-    latest: Mutex<Option<Arc<JobTable>>>,
+    /// The last record of each key, if the topic is compacted, with the types of the most recent queries.
+    latest: Mutex<Vec<Arc<JobTable>>>,
     has_changes: Mutex<bool>,
 }
 
@@ -52,17 +53,64 @@ impl Learned {
     }
 }
 
+/// A table whose columns were inferred from JSON values.
+struct Sampled {
+    table: flow_plan::Table,
+    guess: Guess,
+    untyped: Vec<UntypedField>,
+}
+
+/// A [`Sampled`] table as some statements read it.
+struct Read {
+    table: flow_plan::Table,
+    source_types: BTreeMap<String, String>,
+    untyped: Arc<Untyped>,
+}
+
+impl Sampled {
+    fn of(table: &flow_plan::Table, topic: &TopicDefinition) -> Option<Arc<Self>> {
+        Some(Arc::new(Self {
+            guess: topic.guess.clone()?,
+            table: table.clone(),
+            untyped: topic.untyped.clone(),
+        }))
+    }
+
+    fn read_by(&self, mentions: &Mentions, learned: &Learned) -> Read {
+        let (mut table, mut untyped) = (self.table.clone(), self.untyped.clone());
+        let documents = mentions.apply(&mut table);
+        untyped.retain(|it| !documents.contains(&it.path[0]));
+        let jsonb = |at: &usize| {
+            (
+                table.columns[*at].name.clone(),
+                SourceType::Jsonb.to_string(),
+            )
+        };
+        Read {
+            source_types: documents.iter().map(jsonb).collect(),
+            untyped: Untyped::new(&learned.sample, untyped, false),
+            table,
+        }
+    }
+
+    /// Whether the topic's sample has come to suggest other columns.
+    fn is_outdated(&self, learned: &Learned) -> bool {
+        lock(&learned.sample).guess() != self.guess
+    }
+}
+
 /// A topic as one query reads it.
 pub(super) struct TopicTable {
     reading: Arc<Reading>,
     learned: Arc<Learned>,
     format: TableFormat,
     fields: Vec<Field>,
-    source_types: std::collections::BTreeMap<String, String>,
+    source_types: BTreeMap<String, String>,
     ambiguity: Option<String>,
-    /// The number of the first fields that were inferred from JSON values.
-    sampled_width: usize,
+    sampled: Option<Arc<Sampled>>,
     untyped: Arc<Untyped>,
+    /// The tables that statements have got in its place. Their scans may find numbers in untyped fields.
+    variants: Mutex<Vec<Arc<Self>>>,
     typed: Option<Arc<dyn Table>>,
     latest: Option<Arc<dyn Table>>,
 }
@@ -98,8 +146,9 @@ impl TopicTable {
                 fields: table.columns.iter().map(Column::field).collect(),
                 source_types: Default::default(),
                 ambiguity: None,
-                sampled_width: 0,
+                sampled: None,
                 untyped: Arc::default(),
+                variants: Mutex::default(),
                 typed: None,
                 latest: None,
             })
@@ -113,13 +162,13 @@ impl TopicTable {
         };
         let typed: Option<Arc<dyn Table>> = match definition.typed.as_ref().map(bind) {
             Some(table) if table.options.get(ROW_PER_RECORD).is_some() => Some(Arc::new(Self {
-                source_types: definition.source_types,
+                source_types: definition.source_types.clone(),
                 ..of_records(table)?
             })),
             Some(table) => Some(Arc::new(ChangeTable::new(
                 table,
-                definition.source_types,
-                Untyped::new(&learned.sample, definition.untyped_in_rows, true),
+                definition.source_types.clone(),
+                Untyped::new(&learned.sample, definition.untyped_in_rows.clone(), true),
                 learned.rows.clone(),
                 Arc::clone(&reading),
                 Arc::clone(store),
@@ -129,17 +178,13 @@ impl TopicTable {
         let has_changes =
             (definition.typed.iter()).any(|it| it.options.get(ROW_PER_RECORD).is_none());
         *lock(&learned.has_changes) = has_changes;
+        let table = bind(&definition.table);
         Ok(Self {
             typed,
             latest,
+            sampled: Sampled::of(&table, &definition),
             ambiguity: definition.ambiguity,
-            untyped: Untyped::new(&learned.sample, definition.untyped, false),
-            sampled_width: if definition.is_sampled {
-                definition.value_width
-            } else {
-                0
-            },
-            ..of_records(bind(&definition.table))?
+            ..of_records(table)?
         })
     }
 
@@ -195,17 +240,11 @@ impl TopicTable {
 
     /// Whether a column has another type once the sample includes these records.
     fn widens(&self, chunk: &Fetched) -> bool {
-        let mut sample = lock(&self.learned.sample);
-        self.sampled_width > 0
-            && sample.learn(chunk).is_ok()
-            && has_other_types(&sample, &self.fields[..self.sampled_width])
+        self.sampled.as_ref().is_some_and(|it| {
+            let is_learned = lock(&self.learned.sample).learn(chunk).is_ok();
+            is_learned && it.is_outdated(&self.learned)
+        })
     }
-}
-
-/// Whether a sample gives another type to one of the fields that were inferred from it.
-fn has_other_types(sample: &Sample, inferred: &[Field]) -> bool {
-    let current = sample.json_fields();
-    inferred.iter().any(|it| !current.contains(it))
 }
 
 impl Table for TopicTable {
@@ -223,8 +262,38 @@ impl Table for TopicTable {
 
     fn retyped_fields(&self) -> Vec<String> {
         let typed = self.typed.iter().flat_map(|it| it.retyped_fields());
+        let variants = lock(&self.variants).clone();
+        let of_variants = variants.iter().flat_map(|it| it.retyped_fields());
         let own = self.untyped.retyped(&self.fields);
-        own.into_iter().chain(typed).collect()
+        own.into_iter().chain(typed).chain(of_variants).collect()
+    }
+
+    fn as_read_by(&self, statements: &str) -> flow_query::Result<Option<Arc<dyn Table>>> {
+        let Some(sampled) = &self.sampled else {
+            return Ok(None);
+        };
+        let mentions = Mentions::of(statements);
+        let mut read = sampled.read_by(&mentions, &self.learned);
+        if mentions.has_star() && sampled.guess.has_all_fields() {
+            let closed = format!("*;{}", read.table.options.get(CLOSED).unwrap_or_default());
+            read.table.options.set(CLOSED, closed);
+        }
+        let format = TableFormat::parse(&read.table).map_err(Error::from)?;
+        let variant = Arc::new(Self {
+            reading: Arc::clone(&self.reading),
+            learned: Arc::clone(&self.learned),
+            format,
+            fields: read.table.columns.iter().map(Column::field).collect(),
+            source_types: read.source_types,
+            ambiguity: None,
+            sampled: Some(Arc::clone(sampled)),
+            untyped: read.untyped,
+            variants: Mutex::default(),
+            typed: None,
+            latest: None,
+        });
+        lock(&self.variants).push(Arc::clone(&variant));
+        Ok(Some(variant))
     }
 
     fn ambiguity(&self) -> Option<&str> {

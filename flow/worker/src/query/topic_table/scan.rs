@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use flow_query::{Chunk, Predicate, Scan};
+use flow_runtime::catalog::lock;
 use flow_runtime::catalog::records::{Extent, Reader};
 use flow_runtime::catalog::topic::{OFFSET, PARTITION, TIMESTAMP};
 use flow_state::Result;
@@ -13,8 +14,8 @@ use thalweg_model::Timestamp;
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use super::TopicTable;
 use super::decoder::ChunkDecoder;
+use super::{Learned, TopicTable};
 use crate::query::job_table::panicked;
 use crate::query::reading::End;
 use crate::query::spans::{Narrowing, Rounds, Span};
@@ -23,10 +24,13 @@ use crate::query::spans::{Narrowing, Rounds, Span};
 const TIME_LOOKUPS_MAX: usize = 8;
 /// A scan reads one more chunk ahead for so many that it has returned, so a `LIMIT` wastes little.
 const CHUNKS_PER_CHUNK_AHEAD: usize = 8;
+/// After a record that does not fit, so many chunks are sampled for each one that did.
+const LEARNED_PER_RETURNED: usize = 4;
 
 /// The state of one query's scan of a topic.
 pub(super) struct TopicScan {
     decoder: Arc<ChunkDecoder>,
+    learned: Arc<Learned>,
     reader: Reader,
     /// What the reader has yet to get of the current round.
     round: std::vec::IntoIter<Span>,
@@ -81,6 +85,7 @@ impl TopicScan {
             // The next round depends on the matches of this one.
             ahead_max: top.map_or(threads, |_| 0),
             returned: 0,
+            learned: Arc::clone(&table.learned),
             decoder: Arc::new(ChunkDecoder::new(table, scan, top.is_some())),
         })
     }
@@ -98,10 +103,31 @@ impl TopicScan {
         let Some(first) = self.decoding.pop_front() else {
             return Ok(None);
         };
-        let (chunk, matched) = first.await.map_err(panicked)??;
+        let decoded = first.await.map_err(panicked)?;
+        if decoded.as_ref().is_err_and(flow_query::Error::is_outdated) {
+            self.learn_ahead().await?;
+        }
+        let (chunk, matched) = decoded?;
         self.matched += matched;
         self.returned += 1;
         Ok(Some(chunk))
+    }
+
+    /// Adds further records to the sample, so that each attempt gets several times as far as the last.
+    async fn learn_ahead(&mut self) -> flow_query::Result<()> {
+        for decoding in std::mem::take(&mut self.decoding) {
+            // Each has learned from its records if they did not fit.
+            drop(decoding.await);
+        }
+        for _ in 0..self.returned * LEARNED_PER_RETURNED {
+            let Some(records) = self.fetch().await? else {
+                break;
+            };
+            let learned = Arc::clone(&self.learned);
+            let learn = spawn_blocking(move || lock(&learned.sample).learn(&records));
+            learn.await.map_err(panicked)??;
+        }
+        Ok(())
     }
 
     async fn fetch(&mut self) -> Result<Option<Fetched>> {

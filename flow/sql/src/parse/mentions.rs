@@ -1,0 +1,86 @@
+//! Finds the [`Mentions`] among the tokens of a statement.
+
+use super::Parser;
+use super::cursor::Class;
+use crate::documents::{Mentions, Use};
+
+/// Besides those that start with `array`.
+const OF_ARRAYS: [&str; 6] = ["unnest", "cardinality", "element", "any", "some", "flatten"];
+/// Besides those that start with `jsonb_`.
+const OF_JSON: [&str; 3] = ["json_array_", "json_typeof", "to_json"];
+
+/// A token's class, and its text, in lower case unless it is a string.
+type Token = (Class, String);
+
+/// Returns the text of a symbol or a word without quotes.
+fn plain(token: Option<&Token>) -> &str {
+    let token = token.filter(|it| matches!(it.0, Class::Symbol | Class::Word));
+    token.map_or("", |it| &it.1)
+}
+
+/// Returns what is done with the name between these tokens, unless none of its value matters.
+fn use_between(mut before: &[Token], after: &[Token]) -> Option<Use> {
+    while let [rest @ .., _, dot] = before
+        && plain(Some(dot)) == "."
+    {
+        before = rest;
+    }
+    let previous = |count: usize| plain(before.len().checked_sub(count).map(|at| &before[at]));
+    let function = if previous(1) == "(" { previous(2) } else { "" };
+    let text = after.get(1).filter(|it| it.0 == Class::String);
+    Some(match [plain(after.first()), plain(after.get(1))] {
+        ["." | "[", _] => Use::Qualifier,
+        [")", "."] => Use::Qualifier,
+        ["->" | "->>", _] => text.map_or(Use::Json, |it| Use::Key(it.1.clone())),
+        ["#" | "#>" | "#>>" | "?" | "?|" | "?&", _] | ["::", "json" | "jsonb"] => Use::Json,
+        ["@>", _] if text.is_some_and(|it| it.1.starts_with('[')) => Use::Json,
+        ["::", _] => Use::Cast,
+        ["as", _] if function == "cast" => Use::Cast,
+        ["is", "null"] => return None,
+        ["is", "not"] if plain(after.get(2)) == "null" => return None,
+        [")", _] if function == "count" => return None,
+        _ if previous(1) == "as" => return None,
+        _ if function.starts_with("jsonb_") && !function.contains("build") => Use::Json,
+        _ if OF_JSON.iter().any(|it| function.starts_with(it)) => Use::Json,
+        _ => Use::Other,
+    })
+}
+
+impl Parser {
+    pub(crate) fn note_mentions(&mut self, mentions: &mut Mentions, is_stored: bool) {
+        let is_view = self.is("CREATE VIEW") || self.is("CREATE TEMPORARY VIEW");
+        mentions.keeps_rows |= (is_view && !is_stored)
+            || self.has_words("INSERT")
+            || (self.has_words("WITH (") && !is_stored)
+            || self.needs_flink();
+
+        let mut tokens = Vec::new();
+        while let Some(class) = self.class(0) {
+            let text = self.take(class).unwrap_or_default();
+            tokens.push(match class {
+                Class::String => (class, text),
+                _ => (class, text.to_lowercase()),
+            });
+        }
+        for (at, (class, text)) in tokens.iter().enumerate() {
+            let (before, after) = (&tokens[..at], &tokens[at + 1..]);
+            match (class, text.as_str()) {
+                (Class::Symbol, "*") => {
+                    let is_last = ["from", ",", "except"].contains(&plain(after.first()));
+                    mentions.has_star |= is_last || plain(before.last()) == ".";
+                }
+                (Class::Symbol, "[") => mentions.uses_arrays = true,
+                (Class::Word | Class::Quoted, name) => {
+                    mentions.uses_arrays |= plain(after.first()) == "("
+                        && (name.starts_with("array") || OF_ARRAYS.contains(&name));
+                    if plain(before.last()) == "." {
+                        mentions.members.insert(text.clone());
+                    }
+                    let uses = mentions.uses.entry(text.clone()).or_default();
+                    uses.extend(use_between(before, after));
+                }
+                _ => {}
+            }
+        }
+    }
+}
