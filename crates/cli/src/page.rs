@@ -41,10 +41,15 @@ below `min.insync.replicas` or in too few racks. It covers what the principal ma
 
 ## Files
 
-`produce` reads a value from each line. `--key-separator` splits off a key. With `--json` or `--csv`, `--key-field` names the key, and a CSV row becomes
-a JSON object of strings. An object with a `value` field is a record with `key`, `value`, `headers` and `timestamp`, unless you add `--whole`. An invalid
+`produce` reads a value from each line. It skips empty lines, unless you add `--tombstones` or `--format %v`. `--key-separator` splits off a key.
+With `--json` or `--csv`, `--key-field` names the key, and a CSV row becomes a JSON object. An object with a `value` field is a record with `key`, `value`, `headers` and `timestamp`, unless you add `--whole`. An invalid
 line stops the command, and the records before it are stored. Text is UTF-8, unless its byte order mark or `--encoding` says otherwise.
 Without `--json` and `--csv`, a line may have any bytes.
+
+If the topic has a schema, each CSV cell gets the type of the field with its column's name, in any case, and the columns of a key's schema
+make the key. An empty cell is null where the schema allows that, and `""` is an empty string. Without a schema, a column is numeric if each of its filled cells
+is a JSON number. Numbers are stored as they are written, and `00123` makes its column text. To find those columns, `produce` reads a pipe to its end
+first, into a temporary file. `--strings` stores every cell as a string instead.
 
 `consume -o json` prints any record in that form, with binary data in `key_base64` and `value_base64`. With `-o csv`, `--spreadsheet-safe` puts an
 apostrophe before text that a spreadsheet would run as a formula.

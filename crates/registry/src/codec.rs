@@ -12,7 +12,7 @@ use crate::format::{Import, Parsed, Style};
 use crate::jackson;
 use crate::json::Json;
 use crate::limits::RECORD_TEXT_BYTES_MAX;
-use crate::outline::{FieldError, Follow, Form, Located, Outline, Relatives, Segment};
+use crate::outline::{Column, FieldError, Follow, Form, Located, Outline, Relatives, Segment};
 use crate::parsing::invalid;
 use crate::schema::Version;
 use crate::state::Registry;
@@ -298,6 +298,18 @@ impl Codec {
         let mut roots = self.outline().roots.iter();
         let found = roots.position(|it| it.name == message.full_name());
         found.ok_or_else(|| format!("the schema has no message {}", message.full_name()))
+    }
+
+    /// The fields of the records that [`Self::encode`] takes.
+    pub fn columns(&self) -> Vec<Column> {
+        let (outline, names) = (self.outline(), self.record_names());
+        let selected = names.iter().find(|it| it.0.as_ref() == Some(&self.indexes));
+        let mut roots = outline.roots.iter();
+        match selected.and_then(|(_, name)| roots.position(|it| it.name == *name)) {
+            Some(message) => outline.columns(message),
+            None if outline.roots.is_empty() => Vec::new(),
+            None => outline.columns(0),
+        }
     }
 
     /// The messages that records are likely to hold: the first, and those that no other contains.

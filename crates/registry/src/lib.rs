@@ -44,7 +44,9 @@ pub use error::{Code, Error};
 pub use format::FORMATS;
 pub use jackson::proxy_json_key;
 pub use origin::Origin;
-pub use outline::{FieldError, Follow, Form, Located, Outline, Relatives, Segment, ValueKind};
+pub use outline::{
+    Column, FieldError, Follow, Form, Located, Outline, Relatives, Segment, ValueKind,
+};
 pub use protobuf::{MessageIndexes, compile_protobuf, protobuf_field, protobuf_field_name};
 pub use record::Record;
 pub use registration::Submission;

@@ -113,3 +113,54 @@ fn exported_records_can_be_imported_again() {
         assert_eq!(all(form, "json"), before, "{export}");
     }
 }
+
+fn dry_run(options: &[&str], input: &str) -> Vec<String> {
+    let parser = thalweg_cli::InputParser::new(options).unwrap();
+    let parsed = parser.parse(input.as_bytes());
+    assert_eq!(parsed.refused, None);
+    let values = parsed.records.into_iter().map(|it| it.value.unwrap());
+    values.map(|it| String::from_utf8(it).unwrap()).collect()
+}
+
+#[test]
+fn a_column_without_a_schema_is_numeric_only_if_all_its_cells_are() {
+    let file = "zip,amount,id\n10115,12.50,1\n00123,\"1204.25\",123456789012345678901\n7,, 3\n";
+    let expected = [
+        r#"{"zip":"10115","amount":12.50,"id":1}"#,
+        r#"{"zip":"00123","amount":1204.25,"id":123456789012345678901}"#,
+        r#"{"zip":"7","amount":null,"id":3}"#,
+    ];
+    assert_eq!(dry_run(&["--csv"], file), expected);
+    assert_eq!(
+        dry_run(&["--csv", "--strings"], file)[2],
+        r#"{"zip":"7","amount":"","id":" 3"}"#
+    );
+    assert_eq!(
+        dry_run(&["--csv", "--no-header"], "1,2\n3,x\n"),
+        [r#"[1,"2"]"#, r#"[3,"x"]"#]
+    );
+
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(dir.path());
+    let saved = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&saved, file).unwrap();
+    let path = saved.path().to_str().unwrap();
+    run_ok(&broker, &["produce", "t", "--csv", "--file", path], b"");
+    run_ok(&broker, &["produce", "t", "--csv"], file.as_bytes());
+    let values = run_ok(&broker, &["consume", "t", "--from-beginning"], b"");
+    assert_eq!(Vec::from_iter(values.lines()), expected.repeat(2));
+}
+
+#[test]
+fn the_last_row_of_a_long_pipe_decides_too() {
+    let row = format!("1,{}\n", "x".repeat(100_000));
+    let values = dry_run(&["--csv"], &format!("n,text\n{}n/a,y\n", row.repeat(90)));
+    assert_eq!(values.len(), 91);
+    assert!(values[0].starts_with(r#"{"n":"1","#));
+}
+
+#[test]
+fn empty_lines_are_records_only_on_request() {
+    assert_eq!(dry_run(&[], "a\n\r\nb\n\n"), ["a", "b"]);
+    assert_eq!(dry_run(&["--format", "%v"], "a\n\nb\n"), ["a", "", "b"]);
+}

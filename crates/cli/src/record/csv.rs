@@ -5,6 +5,7 @@ use base64ct::{Base64, Encoding};
 use thalweg_model::batch::Record;
 use thalweg_text::csv::{Cell, Row};
 
+use super::cells::{CellType, Typing, is_numeric, quoted};
 use super::fields::{self, FieldSelection, Layout};
 use super::json::{headers_of, headers_text};
 use super::{Draft, Origin};
@@ -103,6 +104,18 @@ pub(crate) struct RowReader {
     layout: Layout,
     /// Whether a space follows each separator.
     padded: bool,
+    /// The members of a value and of a key. Without the latter, the key is a cell's text.
+    members: Vec<Member>,
+    key_members: Vec<Member>,
+}
+
+/// A member of the object that a row becomes.
+#[derive(Debug)]
+struct Member {
+    column: usize,
+    /// The name as JSON.
+    name: String,
+    cell_type: CellType,
 }
 
 impl RowReader {
@@ -163,25 +176,83 @@ impl RowReader {
             && later
                 .clone()
                 .all(|cell| cell.quoted || cell.text.starts_with(b" "));
-        Ok(Self {
-            selection,
-            names,
-            header_line: line,
-            layout,
-            padded,
-        })
+        Ok(Self::new(selection, names, line, layout, padded))
     }
 
     /// Creates a reader that names the columns 1, 2 and so on. The first row is data.
     pub(crate) fn without_header(selection: FieldSelection, first: &Row) -> Self {
+        let names = (1..=first.cells.len()).map(|index| index.to_string());
+        Self::new(selection, names.collect(), 0, Layout::Whole, false)
+    }
+
+    fn new(
+        selection: FieldSelection,
+        names: Vec<String>,
+        header_line: u64,
+        layout: Layout,
+        padded: bool,
+    ) -> Self {
+        let members = names.iter().enumerate().map(|(column, name)| Member {
+            column,
+            name: quoted(name),
+            cell_type: CellType::Text,
+        });
         Self {
+            members: members.collect(),
+            key_members: Vec::new(),
             selection,
-            names: (1..=first.cells.len())
-                .map(|index| index.to_string())
-                .collect(),
-            header_line: 0,
-            layout: Layout::Whole,
-            padded: false,
+            names,
+            header_line,
+            layout,
+            padded,
+        }
+    }
+
+    /// Gives the columns their first types. Returns true if [`Self::observe`] must see all rows.
+    pub(crate) fn set_typing(&mut self, typing: &Typing) -> bool {
+        let is_whole = self.layout == Layout::Whole && self.selection.value.is_none();
+        match typing {
+            Typing::Inferred if is_whole => {
+                for member in &mut self.members {
+                    member.cell_type = CellType::Number;
+                }
+                return true;
+            }
+            Typing::Declared([key, value]) if is_whole => {
+                let member = |(name, cell_type): &(String, CellType)| {
+                    Some(Member {
+                        column: fields::position(name, &self.names)?,
+                        name: quoted(name),
+                        cell_type: cell_type.clone(),
+                    })
+                };
+                // Of two fields that differ only in case, a column gets the one of its own spelling.
+                let mut declared = Vec::from_iter(value.iter().filter_map(member));
+                declared.sort_by_key(|it| it.name == self.members[it.column].name);
+                let key: Option<Vec<_>> = key.iter().map(member).collect();
+                for member in declared {
+                    let column = member.column;
+                    self.members[column] = member;
+                }
+                let named = self.selection.key.as_deref();
+                let named = named.and_then(|it| fields::position(it, &self.names));
+                let is_meant =
+                    |key: &Vec<Member>| named.is_none_or(|at| key.iter().any(|it| it.column == at));
+                self.key_members = key.filter(is_meant).unwrap_or_default();
+            }
+            Typing::Inferred | Typing::Strings | Typing::Declared(_) => {}
+        }
+        false
+    }
+
+    /// Makes each column text in which this row has something other than a number.
+    pub(crate) fn observe(&mut self, row: &Row) {
+        for (member, cell) in self.members.iter_mut().zip(&row.cells) {
+            if member.cell_type == CellType::Number
+                && !str::from_utf8(&cell.text).is_ok_and(is_numeric)
+            {
+                member.cell_type = CellType::Text;
+            }
         }
     }
 
@@ -229,17 +300,18 @@ impl RowReader {
 
         let value = match field(&self.selection.value)? {
             Some(value) => value.to_owned(),
-            None if self.header_line == 0 => {
-                serde_json::to_string(&table.texts).unwrap_or_default()
-            }
-            None => table.as_object(),
+            None => table.as_json(&self.members, self.header_line > 0)?,
+        };
+        let key = if self.key_members.is_empty() {
+            // A record whose column is blank has no key.
+            let text = field(&self.selection.key)?.filter(|key| !key.is_empty());
+            text.map(str::to_owned)
+        } else {
+            Some(table.as_json(&self.key_members, true)?)
         };
         let time = field(&self.selection.timestamp)?;
         Ok(Draft {
-            // A record whose column is blank has no key.
-            key: field(&self.selection.key)?
-                .filter(|key| !key.is_empty())
-                .map(|key| key.as_bytes().to_vec()),
+            key: key.map(String::into_bytes),
             value: Some(value.into_bytes()),
             headers: Vec::new(),
             timestamp: time.map(field_time).transpose()?.flatten(),
@@ -333,13 +405,23 @@ impl Cells<'_> {
         })
     }
 
-    fn as_object(&self) -> String {
-        let quoted = |text: &str| serde_json::to_string(text).unwrap_or_default();
-        let pairs = self.names.iter().zip(&self.texts);
-        let pairs: Vec<String> = pairs
-            .map(|(name, text)| format!("{}:{}", quoted(name), quoted(text)))
-            .collect();
-        format!("{{{}}}", pairs.join(","))
+    /// Returns an object of these members, or an array of their values if they have no names.
+    fn as_json(&self, members: &[Member], has_names: bool) -> Result<String, InputError> {
+        let mut parts = Vec::with_capacity(members.len());
+        for Member {
+            column,
+            name,
+            cell_type,
+        } in members
+        {
+            match cell_type.json(self.texts[*column], self.cells[*column].quoted)? {
+                Some(json) if has_names => parts.push(format!("{name}:{json}")),
+                None if has_names => {}
+                json => parts.push(json.unwrap_or_else(|| "null".to_owned())),
+            }
+        }
+        let (open, close) = if has_names { ('{', '}') } else { ('[', ']') };
+        Ok(format!("{open}{}{close}", parts.join(",")))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The text formats of records: JSON, CSV and patterns.
 
+mod cells;
 mod csv;
 mod fields;
 mod json;
@@ -9,6 +10,9 @@ use std::fmt::Display;
 
 use serde::Serializer;
 
+#[cfg(feature = "schemas")]
+pub(crate) use cells::Form;
+pub(crate) use cells::{CellType, Typing};
 pub(crate) use csv::{CsvWriter, RowReader, not_utf8};
 pub(crate) use fields::FieldSelection;
 pub(crate) use json::{JsonDraft, JsonReader, JsonRecord};

@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use thalweg_model::batch::Record;
-use thalweg_registry::{Choice, Codec, Origin, Part, Registry, SchemaId, Selector, Version};
+use thalweg_registry::{
+    Choice, Codec, Origin, Part, Registry, SchemaId, Selector, ValueKind, Version,
+};
 use thalweg_smartmodule_host::schemas::{Lookup, NoSchema, SchemaRef};
 
 use super::{Plain, RegistryAccess, Wanted};
 use crate::client::RegistryError;
 use crate::client::http::Method;
 use crate::failure::Failure;
-use crate::record::{DecodedWith, Draft};
+use crate::record::{CellType, DecodedWith, Draft, Form};
 
 const PARTS: [Part; 2] = [Part::Key, Part::Value];
 
@@ -180,6 +182,29 @@ impl Encoder {
             of_origins: BTreeMap::new(),
             records: 0,
         })
+    }
+
+    /// The fields of keys and of values, if values have a schema.
+    pub(crate) fn columns(&self) -> Option<[Vec<(String, CellType)>; 2]> {
+        let form = |kind: &ValueKind| match kind {
+            ValueKind::Any | ValueKind::Text => Some(Form::Text),
+            // Avro's times may be given as their underlying numbers.
+            ValueKind::Number | ValueKind::Time => Some(Form::Number),
+            ValueKind::Boolean => Some(Form::Boolean),
+            ValueKind::Nested => Some(Form::Nested),
+            ValueKind::Symbol => None,
+        };
+        self.chosen[1].as_ref()?;
+        Some(self.chosen.each_ref().map(|chosen| {
+            let columns = chosen.iter().flat_map(|it| it.codec.columns());
+            Vec::from_iter(columns.map(|it| {
+                let cell_type = CellType::Declared {
+                    forms: it.kinds.iter().filter_map(form).collect(),
+                    is_nullable: it.is_nullable,
+                };
+                (it.name, cell_type)
+            }))
+        }))
     }
 
     /// The version with which a record was decoded, unless the topic has only others. The latest

@@ -7,7 +7,7 @@ use thalweg_smartmodule_host::schemas::{Lookup, SchemaRef};
 
 use super::{Plain, RegistryAccess, Wanted};
 use crate::failure::Failure;
-use crate::record::Draft;
+use crate::record::{CellType, Draft};
 
 #[derive(Debug)]
 pub(crate) enum Encoder {}
@@ -28,6 +28,10 @@ impl Encoder {
         _: [bool; 2],
     ) -> Ready<Result<Self, Failure>> {
         ready(Err(missing()))
+    }
+
+    pub(crate) fn columns(&self) -> Option<[Vec<(String, CellType)>; 2]> {
+        match *self {}
     }
 
     pub(crate) fn encode(&mut self, _: &mut Draft) -> Ready<Result<(), Failure>> {

@@ -2,10 +2,12 @@
 //! fields in it, and follows them from one version of a subject to another.
 
 mod blanks;
+mod columns;
 mod inclusion;
 mod nearest;
 mod search;
 
+pub use self::columns::Column;
 pub use self::search::{FieldError, Follow, Form, Located, Relatives};
 use crate::json::Json;
 

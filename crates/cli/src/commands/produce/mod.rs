@@ -5,6 +5,7 @@ mod parsing;
 mod partitioner;
 mod sender;
 mod source;
+mod table;
 mod transform;
 
 use clap::{Args, ValueEnum};
@@ -18,7 +19,7 @@ use crate::commands::interrupt::Interrupt;
 use crate::failure::Failure;
 use crate::key_value::key_value;
 use crate::output::{Output, Progress, counted};
-use crate::record::{Draft, JsonDraft};
+use crate::record::{Draft, JsonDraft, Typing};
 use crate::registry::{EncodeArgs, Encoder};
 use crate::session::Session;
 
@@ -36,7 +37,7 @@ const UNUSABLE_SCHEMA: &str = "make the topic's schemas and their references rea
 /// Arguments of `thalweg produce`.
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Every line of standard input becomes a record, byte for byte; --json and --csv parse JSON and CSV.
+Every line of standard input that is not empty becomes a record, byte for byte; --json and --csv parse JSON and CSV.
 If the topic has schemas, keys and values are JSON and are encoded with them, unless a consumer has printed them undecoded.
 Without --partition, records with a key are partitioned as by the Java client; the others are spread over all partitions.
 
@@ -311,7 +312,17 @@ fn input(args: &ProduceArgs, transform: Option<Transform>, encoder: Option<Encod
             value: Some(value.clone().into_bytes()),
             ..Draft::default()
         })),
-        None => Input::read(args.input.clone().source(), defaults),
+        None => {
+            // The schemas describe what a transform returns, and not what it gets.
+            let columns = encoder.as_ref().filter(|_| transform.is_none());
+            let typing = match columns.and_then(Encoder::columns) {
+                Some([_, value]) if args.key.is_some() => Typing::Declared([Vec::new(), value]),
+                Some(columns) => Typing::Declared(columns),
+                None => Typing::Inferred,
+            };
+            let keeps_empty = args.tombstones || args.output == Report::Rpk;
+            Input::read(args.input.clone().source(typing, keeps_empty), defaults)
+        }
     };
     input.transformed_by(transform).encoded_by(encoder)
 }
@@ -374,7 +385,7 @@ fn report(out: &mut Output, args: &ProduceArgs, sent: &Sent) -> Result<(), Failu
 #[derive(Default)]
 struct Totals {
     records: usize,
-    /// Records with an empty value, such as those from blank lines.
+    /// Records with an empty value.
     empty: usize,
     /// Records without a value for `--key-field`.
     keyless: usize,

@@ -5,6 +5,7 @@ use std::io::Read;
 use clap::Parser;
 
 use super::source::{InputArgs, InputEvent, Source};
+use crate::record::Typing;
 
 /// Reads inputs as `thalweg produce` does with the same options.
 #[derive(Clone, Debug)]
@@ -45,7 +46,7 @@ impl InputParser {
     pub fn new(options: &[&str]) -> Result<Self, String> {
         let words = ["produce"].iter().chain(options);
         let parsed = Options::try_parse_from(words).map_err(|error| error.to_string())?;
-        Ok(Self(parsed.input.source()))
+        Ok(Self(parsed.input.source(Typing::Inferred, false)))
     }
 
     /// Reads an input.

@@ -11,9 +11,10 @@ use clap::Args;
 use serde::de::{Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
+use super::table::TableFormat;
 use crate::failure::Failure;
-use crate::record::{Draft, FieldSelection, JsonReader, LinePattern, RowReader, not_utf8};
-use crate::source::{Delimiter, Encoding, InputError, Lines, open_table, shortened};
+use crate::record::{Draft, FieldSelection, JsonReader, LinePattern, Typing, not_utf8};
+use crate::source::{Delimiter, Encoding, InputError, Lines, shortened};
 
 /// How the input is read.
 #[derive(Args, Clone, Debug)]
@@ -55,6 +56,9 @@ pub(super) struct InputArgs {
     /// The CSV input has no header row; columns are named 1, 2 and so on
     #[arg(long, requires = "csv")]
     no_header: bool,
+    /// Store each CSV cell as a string, and send the rows of a pipe as they arrive
+    #[arg(long, requires = "csv")]
+    strings: bool,
     /// Skip this many lines at the start
     #[arg(
         long,
@@ -81,28 +85,48 @@ pub(super) enum InputEvent {
 }
 
 /// Receives each event, and returns false to stop reading.
-type Emit<'a> = &'a mut dyn FnMut(InputEvent) -> bool;
+pub(super) type Emit<'a> = &'a mut dyn FnMut(InputEvent) -> bool;
 
 /// An input and its format.
 #[derive(Clone, Debug)]
 pub(super) struct Source {
     file: Option<PathBuf>,
+    opening: Opening,
+    input_format: InputFormat,
+}
+
+/// How the bytes of an input become its lines.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Opening {
     skip_lines: u64,
     encoding: Encoding,
-    input_format: InputFormat,
+}
+
+impl Opening {
+    pub(super) fn lines<'a>(
+        self,
+        input: impl Read + 'a,
+    ) -> Result<Lines<impl BufRead + 'a>, InputError> {
+        let mut lines = Lines::new(self.encoding.open(input)?);
+        let mut line = Vec::new();
+        for _ in 0..self.skip_lines {
+            next_line(&mut lines, &mut line)?;
+        }
+        Ok(lines)
+    }
 }
 
 #[derive(Clone, Debug)]
 enum InputFormat {
-    Lines(LinePattern),
+    Lines {
+        pattern: LinePattern,
+        /// Whether an empty line is a record.
+        keeps_empty: bool,
+    },
     /// The values are JSON, which may span lines if the pattern has nothing else.
     JsonValues(LinePattern),
     Json(FieldSelection),
-    Csv {
-        fields: FieldSelection,
-        delimiter: Option<Delimiter>,
-        header: bool,
-    },
+    Csv(TableFormat),
 }
 
 impl InputArgs {
@@ -130,7 +154,8 @@ impl InputArgs {
         self.file.is_none()
     }
 
-    pub(super) fn source(self) -> Source {
+    /// `typing` applies to CSV. With `keeps_empty`, an empty line is a record if lines are values.
+    pub(super) fn source(self, typing: Typing, keeps_empty: bool) -> Source {
         let named = self.key_field.is_some()
             || self.value_field.is_some()
             || self.timestamp_field.is_some()
@@ -143,27 +168,39 @@ impl InputArgs {
         };
 
         let input_format = if self.csv {
-            InputFormat::Csv {
+            InputFormat::Csv(TableFormat {
                 fields,
                 delimiter: self.delimiter,
                 header: !self.no_header,
-            }
+                typing: if self.strings {
+                    Typing::Strings
+                } else {
+                    typing
+                },
+            })
         } else if self.json || named {
             InputFormat::Json(fields)
         } else if let Some(pattern) = self.format.clone().filter(|_| self.json_values) {
             InputFormat::JsonValues(pattern)
         } else {
-            InputFormat::Lines(match (self.format, &self.key_separator) {
+            let keeps_empty = keeps_empty || self.format.is_some();
+            let pattern = match (self.format, &self.key_separator) {
                 (Some(pattern), _) => pattern,
                 (None, Some(separator)) => LinePattern::key_then_value(separator),
                 (None, None) => LinePattern::value(),
-            })
+            };
+            InputFormat::Lines {
+                keeps_empty: keeps_empty && pattern.is_value_only(),
+                pattern,
+            }
         };
 
         Source {
             file: self.file,
-            skip_lines: self.skip_lines,
-            encoding: self.encoding.unwrap_or_default(),
+            opening: Opening {
+                skip_lines: self.skip_lines,
+                encoding: self.encoding.unwrap_or_default(),
+            },
             input_format,
         }
     }
@@ -172,32 +209,40 @@ impl InputArgs {
 impl Source {
     /// Reads the file or standard input to its end.
     pub(super) fn read(&self, emit: Emit<'_>) -> Result<(), InputError> {
-        let input: Box<dyn Read> = match &self.file {
-            None => Box::new(io::stdin().lock()),
-            Some(path) => Box::new(File::open(path).map_err(|cause| unreadable(path, &cause))?),
+        let Some(path) = &self.file else {
+            return self.read_from(io::stdin().lock(), emit);
         };
-        self.read_from(input, emit)
+        let file = File::open(path).map_err(|cause| unreadable(path, &cause))?;
+        if let InputFormat::Csv(table) = &self.input_format
+            && file.metadata()?.is_file()
+        {
+            return table.read_file(self.opening, file, emit);
+        }
+        self.read_from(file, emit)
     }
 
     /// Reads an open input to its end.
-    pub(super) fn read_from(&self, input: impl Read, emit: Emit<'_>) -> Result<(), InputError> {
-        let mut lines = Lines::new(self.encoding.open(input)?);
-        let mut line = Vec::new();
-        for _ in 0..self.skip_lines {
-            next_line(&mut lines, &mut line)?;
-        }
+    pub(super) fn read_from(&self, mut input: impl Read, emit: Emit<'_>) -> Result<(), InputError> {
+        let (opening, input): (_, &mut dyn Read) = (self.opening, &mut input);
         match &self.input_format {
-            InputFormat::Lines(pattern) => {
-                let any_bytes = self.encoding == Encoding::Bytes;
-                read_lines(lines, pattern, any_bytes, emit)
+            InputFormat::Lines {
+                pattern,
+                keeps_empty,
+            } => {
+                let any_bytes = opening.encoding == Encoding::Bytes;
+                read_lines(
+                    opening.lines(input)?,
+                    pattern,
+                    *keeps_empty,
+                    any_bytes,
+                    emit,
+                )
             }
-            InputFormat::JsonValues(pattern) => read_json_values(lines, pattern, emit),
-            InputFormat::Json(fields) => read_json(lines, fields, emit),
-            InputFormat::Csv {
-                fields,
-                delimiter,
-                header,
-            } => read_table(lines, fields, *delimiter, *header, emit),
+            InputFormat::JsonValues(pattern) => {
+                read_json_values(opening.lines(input)?, pattern, emit)
+            }
+            InputFormat::Json(fields) => read_json(opening.lines(input)?, fields, emit),
+            InputFormat::Csv(table) => table.read_pipe(opening, input, emit),
         }
     }
 }
@@ -221,13 +266,13 @@ fn in_line(number: u64, error: InputError) -> InputError {
 fn read_lines(
     mut lines: Lines<impl BufRead>,
     pattern: &LinePattern,
+    keeps_empty: bool,
     mut any_bytes: bool,
     emit: Emit<'_>,
 ) -> Result<(), InputError> {
     let mut line = Vec::new();
     while next_line(&mut lines, &mut line)? {
-        // An empty line is an empty value, but is skipped if the pattern has other parts.
-        if line.is_empty() && !pattern.is_value_only() {
+        if line.is_empty() && !keeps_empty {
             continue;
         }
         let number = lines.number();
@@ -274,7 +319,7 @@ fn read_json_values(
     }
 
     let mut checked = Ok(IgnoredAny);
-    read_lines(lines, pattern, false, &mut |event| {
+    read_lines(lines, pattern, false, false, &mut |event| {
         if let InputEvent::Record(draft) = &event {
             checked = serde_json::from_slice(draft.value.as_deref().unwrap_or_default());
         }
@@ -408,49 +453,6 @@ impl<R: Read> Read for LineCounter<R> {
     }
 }
 
-fn read_table(
-    lines: Lines<impl BufRead>,
-    fields: &FieldSelection,
-    delimiter: Option<Delimiter>,
-    header: bool,
-    emit: Emit<'_>,
-) -> Result<(), InputError> {
-    let mut table = open_table(lines, delimiter)?;
-    let Some(first) = table.next()? else {
-        return Ok(());
-    };
-    // UTF-16 without a byte order mark would pass for UTF-8 with a NUL after each letter.
-    if let Some(cell) = first.cells.iter().find(|cell| cell.text.contains(&0)) {
-        return Err(not_utf8(first.line, &cell.text));
-    }
-
-    let (reader, mut next) = if header {
-        let reader = RowReader::with_header(fields.clone(), &first)?;
-        (reader, table.next()?)
-    } else {
-        let reader = RowReader::without_header(fields.clone(), &first);
-        (reader, Some(first))
-    };
-
-    while let Some(row) = next {
-        if let ([cell], None) = (row.cells.as_slice(), delimiter)
-            && let Some(other) = table.other_delimiter(cell)
-        {
-            let reason = format!(
-                "line {} is ambiguous: it has one column, or several separated by {other}",
-                row.line
-            );
-            let fix = "pass --delimiter, or skip a title with --skip-lines";
-            return Err(InputError::new(reason).fix(fix));
-        }
-        if !emit(InputEvent::Record(reader.read(&row)?)) {
-            break;
-        }
-        next = table.next()?;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::{collection, prop_assert, proptest, sample};
@@ -460,8 +462,7 @@ mod tests {
     fn read(input_format: InputFormat, input: &[u8]) -> (usize, Result<(), InputError>) {
         let source = Source {
             file: None,
-            skip_lines: 0,
-            encoding: Encoding::default(),
+            opening: Opening::default(),
             input_format,
         };
         let mut records = 0;
@@ -473,11 +474,12 @@ mod tests {
     }
 
     fn table(header: bool) -> InputFormat {
-        InputFormat::Csv {
+        InputFormat::Csv(TableFormat {
             fields: FieldSelection::default(),
             delimiter: None,
             header,
-        }
+            typing: Typing::Inferred,
+        })
     }
 
     const PIECES: &[&[u8]] = &[
@@ -515,8 +517,8 @@ mod tests {
         ) {
             let input = pieces.concat();
             for input_format in [
-                InputFormat::Lines(LinePattern::value()),
-                InputFormat::Lines(LinePattern::key_then_value(":")),
+                InputFormat::Lines { pattern: LinePattern::value(), keeps_empty: true },
+                InputFormat::Lines { pattern: LinePattern::key_then_value(":"), keeps_empty: false },
                 InputFormat::Json(FieldSelection::default()),
                 table(true),
                 table(false),
