@@ -19,6 +19,8 @@ use crate::{Error, Modification, Result, columns, postgres, syntax};
 
 /// Keeps a generated statement within the limits of a query.
 const VALUES_MAX: usize = 1000;
+/// Each search may read the whole table, so one that has no filter replaces more than these.
+const SEARCHES_MAX: usize = 4;
 
 enum Action {
     Fail,
@@ -36,7 +38,7 @@ pub struct Insertion {
     action: Action,
 }
 
-fn quoted(name: &str) -> String {
+pub(crate) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
@@ -193,9 +195,12 @@ impl Insertion {
                 self.filter(rows)?
             ))
         };
-        rows.chunks(VALUES_MAX.div_ceil(self.key.len()))
-            .map(search)
-            .collect()
+        let parts = rows.chunks(VALUES_MAX.div_ceil(self.key.len()));
+        if parts.len() > SEARCHES_MAX {
+            let all = Modification::parse(&format!("DELETE FROM {}", self.target()))?;
+            return Ok(vec![all]);
+        }
+        parts.map(search).collect()
     }
 
     /// Returns the statements that change the rows with the keys of these.

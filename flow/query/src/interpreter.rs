@@ -32,6 +32,16 @@ pub trait Interpreter: Send + Sync {
     async fn describe(&self, sql: &str) -> Result<Option<RecordBatch>>;
     /// Runs a statement up to its first rows.
     async fn run(&self, sql: &str, call: Call) -> Result<Reply>;
+    /// Writes all rows or none, and returns their number.
+    async fn load(&self, load: Load, call: Call) -> Result<usize>;
+}
+
+/// An `INSERT` with more rows than one statement can have.
+pub struct Load {
+    /// Its text up to `VALUES`.
+    pub head: String,
+    /// Each row in parentheses, with its line in the client's data.
+    pub rows: Box<dyn Iterator<Item = Result<(u64, String)>> + Send>,
 }
 
 /// Messages for the user that arise while the rows of a result are sent.

@@ -52,7 +52,7 @@ pub use {
     dialect::scales::without_padding,
     dialect::source_columns::numeric_as_text,
     insertion::Insertion,
-    interpreter::{Batches, Call, Interpreter, LateNotices, Reply, batches},
+    interpreter::{Batches, Call, Interpreter, LateNotices, Load, Reply, batches},
     modification::Modification,
     views::{PlannedView, View, ViewKind, ViewText},
 };

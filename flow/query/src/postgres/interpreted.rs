@@ -219,7 +219,7 @@ impl Session {
             .collect())
     }
 
-    fn check_writable(&self, status: TransactionStatus) -> Result<()> {
+    pub(super) fn check_writable(&self, status: TransactionStatus) -> Result<()> {
         if !self.interpreter().allows_writes() {
             Err(Error::new(
                 code::READ_ONLY,
@@ -252,6 +252,34 @@ impl Session {
         Ok(())
     }
 
+    /// Calls the interpreter, and passes its notices on.
+    pub(super) async fn call<'s, C, T>(
+        &self,
+        client: &mut C,
+        run: impl FnOnce(Call) -> BoxFuture<'s, Result<T>>,
+    ) -> PgWireResult<T>
+    where
+        C: ClientInfo + Sink<PgWireBackendMessage> + Unpin,
+        PgWireError: From<C::Error>,
+    {
+        let (notices, mut received) = futures::channel::mpsc::unbounded();
+        let call = Call {
+            zone: self.settings.zone().name(),
+            may_write: self.check_writable(client.transaction_status()),
+            notices,
+            late_notices: self.late_notices.clone(),
+        };
+        let forward = async {
+            while let Some(message) = received.next().await {
+                client.send(notice(&message)).await?;
+            }
+            PgWireResult::Ok(())
+        };
+        let (reply, forwarded) = futures::future::join(run(call), forward).await;
+        forwarded?;
+        Ok(reply?)
+    }
+
     /// Runs a statement. The simple protocol has no portal.
     pub(super) async fn interpret<C>(
         &self,
@@ -264,24 +292,9 @@ impl Session {
         PgWireError: From<C::Error>,
     {
         check_transaction(client.transaction_status(), None)?;
-        let ((notices, mut received), zone) =
-            (futures::channel::mpsc::unbounded(), self.settings.zone());
-        let call = Call {
-            zone: zone.name(),
-            may_write: self.check_writable(client.transaction_status()),
-            notices,
-            late_notices: self.late_notices.clone(),
-        };
-        let forward = async {
-            while let Some(message) = received.next().await {
-                client.send(notice(&message)).await?;
-            }
-            PgWireResult::Ok(())
-        };
-        let (reply, forwarded) =
-            futures::future::join(self.interpreter().run(sql, call), forward).await;
-        forwarded?;
-        Ok(match reply? {
+        let zone = self.settings.zone();
+        let run = |call| self.interpreter().run(sql, call);
+        Ok(match self.call(client, run).await? {
             Reply::Completed(tag) => Response::Execution(Tag::new(&tag)),
             Reply::Rows(batches) => {
                 let fields = match portal {

@@ -23,6 +23,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::task::Poll;
 
+use futures::future::Either;
 use futures::{FutureExt, SinkExt, StreamExt};
 use pgwire::api::cancel::DefaultCancelHandler;
 use pgwire::api::store::PortalStore;
@@ -99,7 +100,11 @@ pub(crate) async fn serve(
             Some(Ok(message)) => message,
             Some(Err(error)) => break error,
         };
-        let (is_extended, (id, key)) = (message.is_extended_query(), socket.pid_and_secret_key());
+        let (is_copying, is_extended) = match socket.state() {
+            PgWireConnectionState::CopyInProgress(is_extended) => (true, is_extended),
+            _ => (false, message.is_extended_query()),
+        };
+        let (id, key) = socket.pid_and_secret_key();
         if matches!(socket.state(), PgWireConnectionState::ReadyForQuery) {
             let admitted = session.retained().admit(socket.portal_store(), &message);
             if let Err(error) = admitted {
@@ -111,15 +116,19 @@ pub(crate) async fn serve(
             message,
             PgWireFrontendMessage::Sync(_) | PgWireFrontendMessage::Query(_)
         );
-        let processed = process_message(
-            message,
-            &mut socket,
-            Arc::clone(&startup),
-            Arc::clone(&session),
-            Arc::clone(&session),
-            Arc::new(NoopHandler),
-            Arc::clone(&canceler),
-        );
+        let processed = if is_copying {
+            Either::Left(session.continue_copy(&mut socket, message, is_extended))
+        } else {
+            Either::Right(process_message(
+                message,
+                &mut socket,
+                Arc::clone(&startup),
+                Arc::clone(&session),
+                Arc::clone(&session),
+                Arc::new(NoopHandler),
+                Arc::clone(&canceler),
+            ))
+        };
         let result = if is_starting {
             processed.await
         } else {

@@ -12,6 +12,7 @@ use datafusion::sql::sqlparser::ast::{CloseCursor, DiscardObject, Statement};
 use flow_model::Value;
 use futures::future::BoxFuture;
 use futures::{Sink, SinkExt};
+use pgwire::api::copy::send_copy_in_response;
 use pgwire::api::portal::{Format, Portal, PortalExecutionState};
 use pgwire::api::query::{
     ExtendedQueryHandler, SimpleQueryHandler, send_describe_response, send_execution_response,
@@ -19,15 +20,15 @@ use pgwire::api::query::{
 };
 use pgwire::api::results::{DescribePortalResponse, QueryResponse, Response, Tag};
 use pgwire::api::store::{Entry, PortalStore};
-use pgwire::api::{ClientInfo, ClientPortalStore, DEFAULT_NAME};
+use pgwire::api::{ClientInfo, ClientPortalStore, DEFAULT_NAME, PgWireConnectionState};
 use pgwire::error::{PgWireError, PgWireResult};
-use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::extendedquery::{Describe, Execute, TARGET_TYPE_BYTE_PORTAL};
 use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
 use pgwire::messages::simplequery::Query;
 use pgwire::messages::startup::ParameterStatus;
+use pgwire::messages::{PgWireBackendMessage, PgWireFrontendMessage};
 
-use super::copy::CopyOut;
+use super::copy::{CopyIn, CopyOut};
 use super::cursors::{Cursors, declaration};
 use super::encode;
 use super::interpreted::{self, Request};
@@ -49,12 +50,15 @@ pub(super) struct Session {
     pub(super) late_notices: LateNotices,
     retained: Arc<Mutex<Retained>>,
     cursors: Arc<Mutex<Cursors>>,
+    copy: Arc<Mutex<Option<CopyIn>>>,
 }
 
 /// What is left to do for a statement after [`Session::begin`].
 enum Begun {
     Rows(QueryResponse),
     Copy(CopyOut, SendableRecordBatchStream),
+    /// The client has to send the rows.
+    Load(CopyIn),
     /// The cursor is open.
     Cursor,
     /// The statement has no query, and has yet to run.
@@ -109,6 +113,7 @@ impl Session {
             late_notices: LateNotices::default(),
             retained: Arc::default(),
             cursors: Arc::default(),
+            copy: Arc::default(),
         }
     }
 
@@ -118,6 +123,10 @@ impl Session {
 
     pub(super) fn cursors(&self) -> MutexGuard<'_, Cursors> {
         self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn copy(&self) -> MutexGuard<'_, Option<CopyIn>> {
+        self.copy.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts a statement that returns rows.
@@ -168,6 +177,7 @@ impl Session {
         &'s self,
         statement: &'s Statement,
         portal: Option<&'s Portal<Arc<Prepared>>>,
+        status: TransactionStatus,
         notices: &'s mut BTreeSet<String>,
     ) -> BoxFuture<'s, Result<Begun>> {
         let start = move |query| async move {
@@ -187,6 +197,8 @@ impl Session {
             } else if let Some(copy) = CopyOut::of(statement)? {
                 let batches = start(copy.query.clone()).await?;
                 Begun::Copy(copy, batches)
+            } else if let Some(copy) = CopyIn::begin(self, statement, status).await? {
+                Begun::Load(copy)
             } else if let Some((declare, query)) = declaration(statement) {
                 let batches = start(query).await?;
                 self.cursors().open(declare, batches)?;
@@ -197,7 +209,7 @@ impl Session {
         })
     }
 
-    /// Executes a statement that writes nothing.
+    /// Executes a statement that is not left to the interpreter.
     async fn read<C>(
         &self,
         client: &mut C,
@@ -212,17 +224,67 @@ impl Session {
     {
         check_transaction(client.transaction_status(), Some(statement))?;
         let mut notices = BTreeSet::new();
-        let begun = self.begin(statement, portal, &mut notices).await;
+        let status = client.transaction_status();
+        let begun = self.begin(statement, portal, status, &mut notices).await;
         for message in notices {
             client.feed(interpreted::notice(&message)).await?;
         }
         let tag = match begun? {
             Begun::Rows(rows) => return Ok(Response::Query(rows)),
             Begun::Copy(copy, batches) => copy.send(client, batches).await?,
+            Begun::Load(copy) => {
+                let response = self.copy().insert(copy).response();
+                client.set_state(PgWireConnectionState::CopyInProgress(portal.is_some()));
+                return Ok(Response::CopyIn(response));
+            }
             Begun::Cursor => Tag::new("DECLARE CURSOR"),
             Begun::Command => self.reported_command(client, statement).await?,
         };
         Ok(Response::Execution(tag))
+    }
+
+    /// Handles a message during `COPY … FROM STDIN`. An error ends that statement.
+    pub(super) async fn continue_copy<C>(
+        &self,
+        client: &mut C,
+        message: PgWireFrontendMessage,
+        is_extended: bool,
+    ) -> PgWireResult<()>
+    where
+        C: ClientInfo + ClientPortalStore + Sink<PgWireBackendMessage> + Unpin + Send + Sync,
+        C::PortalStore: PortalStore,
+        C::Error: Debug,
+        PgWireError: From<C::Error>,
+    {
+        let unexpected = || Error::new(code::PROTOCOL, "unexpected message during COPY");
+        let mut copy = self.copy().take().ok_or_else(unexpected)?;
+        match message {
+            PgWireFrontendMessage::CopyData(it) => copy.push(&it.data)?,
+            // Drivers send these before they know that the statement is a COPY.
+            PgWireFrontendMessage::Flush(_) | PgWireFrontendMessage::Sync(_) => {}
+            PgWireFrontendMessage::CopyFail(it) => {
+                let message = format!("the client has ended the COPY: {}", it.message);
+                return Err(Error::new(code::CANCELED, message).into());
+            }
+            PgWireFrontendMessage::CopyDone(_) => {
+                let later = std::mem::take(&mut copy.later);
+                let load = copy.finish(self.settings.zone())?;
+                let run = |call| self.interpreter().load(load, call);
+                let count = self.call(client, run).await?;
+                client.set_state(PgWireConnectionState::ReadyForQuery);
+                send_execution_response(client, Tag::new("COPY").with_rows(count)).await?;
+                if is_extended {
+                    return Ok(());
+                } else if !later.is_empty() {
+                    return self.on_query(client, Query::new(later)).await;
+                }
+                let status = client.transaction_status();
+                return send_ready_for_query(client, status).await;
+            }
+            _ => return Err(unexpected().into()),
+        }
+        *self.copy() = Some(copy);
+        Ok(())
     }
 
     /// Tells the client if a command has changed the time zone, in which it decodes instants.
@@ -342,6 +404,9 @@ impl SimpleQueryHandler for Session {
         PgWireError: From<C::Error>,
     {
         SimpleQueryHandler::do_query(self, client, &query.query).await?;
+        if matches!(client.state(), PgWireConnectionState::CopyInProgress(_)) {
+            return Ok(());
+        }
         let status = client.transaction_status();
         send_ready_for_query(client, status).await
     }
@@ -354,8 +419,8 @@ impl SimpleQueryHandler for Session {
         C::Error: Debug,
         PgWireError: From<C::Error>,
     {
-        let mut is_empty = true;
-        for text in interpreted::split(sql) {
+        let (mut is_empty, texts) = (true, interpreted::split(sql));
+        for (at, text) in texts.iter().enumerate() {
             for request in self.requests(text).await? {
                 is_empty = false;
                 let response = match request {
@@ -369,6 +434,13 @@ impl SimpleQueryHandler for Session {
                         sent?;
                     }
                     Response::Execution(tag) => send_execution_response(client, tag).await?,
+                    Response::CopyIn(response) => {
+                        if let Some(copy) = &mut *self.copy() {
+                            copy.later = texts[at + 1..].join(";");
+                        }
+                        send_copy_in_response(client, response).await?;
+                        return Ok(Vec::new());
+                    }
                     _ => unreachable!("a statement returns rows or a tag"),
                 }
             }
@@ -433,6 +505,7 @@ impl ExtendedQueryHandler for Session {
                 match ExtendedQueryHandler::do_query(self, client, &portal, rows_max).await? {
                     Response::Query(rows) => rows,
                     Response::Execution(tag) => return send_execution_response(client, tag).await,
+                    Response::CopyIn(it) => return send_copy_in_response(client, it).await,
                     _ => unreachable!("a statement returns rows or a tag"),
                 }
             }

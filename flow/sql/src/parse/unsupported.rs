@@ -33,7 +33,7 @@ const STATEMENTS: [(&str, &str); 10] = [
     ),
     (
         "COPY",
-        " here; PostgreSQL clients have COPY … TO STDOUT, and `thalweg produce` loads a file",
+        " here; PostgreSQL clients have it, and `thalweg produce --csv` loads a file",
     ),
     (
         "ALTER MATERIALIZED VIEW",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use flow_plan::Position;
-use flow_query::{Call, Engine, Error, RecordBatch, Result};
+use flow_query::{Call, Engine, Error, Load, RecordBatch, Result};
 use flow_runtime::catalog::LiveCatalog;
 use flow_runtime::job::Environment;
 use flow_sql::Outcome;
@@ -89,7 +89,7 @@ impl Connection {
         })
     }
 
-    async fn reply(&self, sql: &str, call: &mut Call) -> Result<Reply, Failure> {
+    async fn follow_zone(&self, call: &mut Call) -> Result<(), Failure> {
         let mut zone = self.zone.lock().await;
         if *zone != call.zone {
             self.interpreter
@@ -97,6 +97,11 @@ impl Connection {
                 .await?;
             *zone = call.zone;
         }
+        Ok(())
+    }
+
+    async fn reply(&self, sql: &str, call: &mut Call) -> Result<Reply, Failure> {
+        self.follow_zone(call).await?;
         // The listener has split its message by the lexical rules of PostgreSQL.
         if flow_sql::split(sql)?.len() != 1 {
             return Err(Error::invalid("expected exactly one statement").into());
@@ -142,6 +147,15 @@ impl flow_query::Interpreter for Connection {
             | Outcome::Undeclared
             | Outcome::UndeclaredInZone(_) => return Ok(None),
         }))
+    }
+
+    async fn load(&self, load: Load, mut call: Call) -> Result<usize> {
+        let head = load.head.clone();
+        let loaded = match self.follow_zone(&mut call).await {
+            Ok(()) => self.interpreter.load(load, &mut call).await,
+            Err(failure) => Err(failure),
+        };
+        loaded.map_err(|it| error_of(&head, it))
     }
 
     async fn run(&self, sql: &str, mut call: Call) -> Result<flow_query::Reply> {

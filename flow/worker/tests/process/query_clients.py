@@ -39,6 +39,44 @@ SCALARS: dict[str, object] = {
 ROW = (*SCALARS.values(), ['a, "b"', None], {"n": 1})
 
 
+def copying(url: str) -> None:
+    types = ["int4", "text", "bool", "float8", "numeric", "bytea", "date", "time"]
+    types += ["timestamp", "timestamptz", "text[]"]
+    row = (*(SCALARS[it] for it in ["k", "b", "f"]), Decimal("-12.05"))
+    row += (*(SCALARS[it] for it in ["y", "dt", "t", "ts", "tz"]), ['a, "b"', None])
+    with psycopg.connect(url, autocommit=True) as connection:
+        run, copy = connection.execute, connection.cursor().copy
+        run(f"CREATE TABLE t ({', '.join(f'c{n} {it}' for n, it in enumerate(types))})")
+        for n, options in enumerate(["", "(FORMAT binary)"]):
+            with copy(f"COPY t FROM STDIN {options}") as target:
+                target.set_types(types)
+                target.write_row((n, *row))
+        with raises(ValueError, "left"), copy("COPY t (c0) FROM STDIN") as target:
+            target.write_row([7])
+            raise ValueError("left")
+        with (
+            raises(psycopg.errors.ProgramLimitExceeded, "64 MiB"),
+            copy("COPY t (c0) FROM STDIN") as target,
+        ):
+            target.write(b"1\n" * (33 << 20))
+        equal(run("SELECT * FROM t ORDER BY 1").fetchall(), [(0, *row), (1, *row)])
+
+        # The extended protocol, and a message that goes on after its COPY.
+        raw = connection.pgconn
+        raw.nonblocking = 0
+        for send, results in [
+            (lambda: raw.exec_params(b"COPY t (c0) FROM STDIN", []), [b"COPY 1"]),
+            (
+                lambda: raw.exec_(b"COPY t (c0) FROM STDIN; SELECT * FROM t"),
+                [b"COPY 1", b"SELECT 4"],
+            ),
+        ]:
+            equal(send().status, psycopg.pq.ExecStatus.COPY_IN)
+            raw.put_copy_data(b"2\n")
+            raw.put_copy_end()
+            equal([it.command_status for it in iter(raw.get_result, None)], results)
+
+
 def postgres(url: str) -> None:
     with psycopg.connect(url) as connection:
         for mark, binary in [("%t", False), ("%b", True)]:

@@ -14,14 +14,38 @@ use flow_sql::NewRows;
 use flow_state::Result;
 use thalweg_client::{Producer, Topic};
 use thalweg_model::acl::Operation;
+use tokio::sync::mpsc;
 
 use super::conflicts::commit_if;
 use super::modify::stored_table;
-use super::proposed::dropped;
+use super::proposed::{Proposed, dropped};
 use super::{Change, Failure, Needs, Origin, confine};
 
 impl Change {
-    pub(super) async fn insert(&self, rows: NewRows) -> Result<String, Failure> {
+    /// Computes each part but the last on its arrival, and inserts them all with the last.
+    pub(super) async fn load(
+        &self,
+        mut parts: mpsc::Receiver<Option<NewRows>>,
+    ) -> Result<String, Failure> {
+        let (mut last, mut earlier) = (None, None);
+        while let Some(part) = parts.recv().await.ok_or(flow_state::Error::Stopped)? {
+            if let Some(previous) = last.replace(part) {
+                let plan = self.job_of(*previous.plan)?.plan;
+                earlier = Some(self.compute_values(&plan, earlier).await?);
+            }
+        }
+        match last {
+            Some(last) => self.insert(last, earlier).await,
+            None => Ok("INSERT 0 0".to_owned()),
+        }
+    }
+
+    /// Inserts `rows` after the `earlier` ones.
+    pub(super) async fn insert(
+        &self,
+        rows: NewRows,
+        earlier: Option<Proposed>,
+    ) -> Result<String, Failure> {
         let job = self.job_of(Plan::clone(&rows.plan))?;
         if self.shared.origin != Origin::Shell {
             if rows.is_declared {
@@ -37,7 +61,7 @@ impl Change {
             self.authorize(needs).await?;
         }
         if !rows.is_declared {
-            return self.insert_in_cluster(&job.plan, &rows).await;
+            return self.insert_in_cluster(&job.plan, &rows, earlier).await;
         }
         let job = job.in_cluster(&self.shared.catalog.cluster);
         let running = RunningJob::start(None, job, self.shared.environment.clone())?;
@@ -66,7 +90,12 @@ impl Change {
         Ok(job)
     }
 
-    async fn insert_in_cluster(&self, plan: &Plan, rows: &NewRows) -> Result<String, Failure> {
+    async fn insert_in_cluster(
+        &self,
+        plan: &Plan,
+        rows: &NewRows,
+        earlier: Option<Proposed>,
+    ) -> Result<String, Failure> {
         let (table, client) = (&plan.sinks[0].table, self.shared.catalog.client().await?);
         let name = table.options.required("topic").map_err(Error::invalid)?;
         // In this order, a write to this topic succeeds only if the definition is its own.
@@ -94,8 +123,9 @@ impl Change {
         );
         match own {
             Some(own) if !table.primary_key.is_empty() => {
+                let proposed = self.compute_values(plan, earlier).await?;
                 return self
-                    .insert_keyed(plan, (&own.job, &own.name), on_conflict, rows.zone)
+                    .insert_keyed(&proposed, (&own.job, &own.name), on_conflict, rows.zone)
                     .await;
             }
             None if is_table => return Err(dropped(&table.name).into()),
@@ -115,7 +145,8 @@ impl Change {
             Some(own) => stored_table(own)?,
             None => table.clone(),
         };
-        let values = self.compute_values(plan).await?.rows_for(&table)?;
+        let values = self.compute_values(plan, earlier).await?.rows_for(&table)?;
+        let count = values.len();
         let appended = self.append(values, &table, &topic).await;
         if !matches!(appended, Ok(true)) {
             // The brokers blame the cluster if a producer may write no topic at all.
@@ -132,7 +163,7 @@ impl Change {
             .into());
         }
         self.await_own_writes(name).await;
-        Ok(format!("INSERT 0 {}", rows.count))
+        Ok(format!("INSERT 0 {count}"))
     }
 
     async fn still_exists(&self, topic: &Topic) -> Result<bool> {

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use flow_model::{Value, Zone, codec};
-use flow_plan::{Column, Plan};
+use flow_plan::Column;
 use flow_query::Insertion;
 use flow_sql::Length;
 use futures::TryStreamExt;
@@ -14,10 +14,10 @@ use super::proposed::Proposed;
 use super::{Change, Failure, Needs};
 
 impl Change {
-    /// `plan` computes the rows, and `table` has the schema and the name of their table.
+    /// `table` has the schema and the name of the rows' table.
     pub(super) async fn insert_keyed(
         &self,
-        plan: &Plan,
+        proposed: &Proposed,
         table: (&str, &str),
         on_conflict: Option<&str>,
         zone: Zone,
@@ -25,9 +25,8 @@ impl Change {
         let name = table.1;
         self.require(Needs::of("Insert", name).topic(&[Operation::Read, Operation::Write], name))
             .await?;
-        let proposed = self.compute_values(plan).await?;
         let attempt = async || {
-            self.inserted_records(&proposed, table, on_conflict, zone)
+            self.inserted_records(proposed, table, on_conflict, zone)
                 .await
         };
         let count = self.write_in_turn(name, attempt).await?;
@@ -70,26 +69,30 @@ impl Change {
         }));
 
         let key = Vec::from_iter(table.primary_key.iter().map(|at| fields[*at].clone()));
+        let key_of = |row: &[Value]| {
+            let values = table.primary_key.iter().map(|at| row[*at].clone());
+            codec::to_bytes(&Vec::from_iter(values))
+        };
+        let wanted: HashSet<_> = comparable.iter().map(|row| key_of(row)).collect();
         let mut stored = HashSet::new();
         for search in insertion.searches(&comparable)? {
             let (_, mut chunks) = search
                 .rows(&self.shared.engine, &[], &key, &[], zone)
                 .await?;
             while let Some(chunk) = chunks.try_next().await? {
-                stored.extend(chunk.iter().map(|key| {
+                let found = chunk.iter().map(|key| {
                     let values = table.primary_key.iter().zip(key);
                     codec::to_bytes(&Vec::from_iter(
                         values.map(|(at, value)| compared(*at, value)),
                     ))
-                }));
+                });
+                stored.extend(found.filter(|it| wanted.contains(it)));
             }
         }
 
         let (mut seen, mut added, mut conflicting) = (HashSet::new(), Vec::new(), Vec::new());
         for (row, comparable) in rows.into_iter().zip(comparable) {
-            let key = codec::to_bytes(&Vec::from_iter(
-                table.primary_key.iter().map(|at| comparable[*at].clone()),
-            ));
+            let key = key_of(&comparable);
             let is_stored = stored.contains(&key);
             let is_repeated = !seen.insert(key);
             if is_stored || is_repeated {

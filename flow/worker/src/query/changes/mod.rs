@@ -27,7 +27,7 @@ use flow_query::Engine;
 use flow_runtime::catalog::{self, JobTableEntry, LiveCatalog};
 use flow_runtime::job::Environment;
 use flow_runtime::script::Script;
-use flow_sql::Command;
+use flow_sql::{Command, NewRows};
 use flow_state::{Error, Result};
 use tokio::sync::{mpsc, oneshot};
 
@@ -89,20 +89,31 @@ struct Change {
 }
 
 impl Changes {
+    pub(super) fn start(&self, command: Command) -> mpsc::UnboundedReceiver<Message> {
+        self.spawn(async move |change: &Change| change.run(command).await)
+    }
+
+    /// Starts an `INSERT` whose rows come in parts. It writes them once it has received `None`.
+    pub(super) fn start_load(
+        &self,
+        parts: mpsc::Receiver<Option<NewRows>>,
+    ) -> mpsc::UnboundedReceiver<Message> {
+        self.spawn(async move |change: &Change| change.load(parts).await)
+    }
+
     /// Runs a statement on a thread of its own, so that a client that leaves cannot stop
     /// it halfway. Dropping the receiver ends only its waiting.
-    pub(super) fn start(&self, command: Command) -> mpsc::UnboundedReceiver<Message> {
+    fn spawn(
+        &self,
+        run: impl AsyncFnOnce(&Change) -> Result<String, Failure> + Send + 'static,
+    ) -> mpsc::UnboundedReceiver<Message> {
         let (messages, receiver) = mpsc::unbounded_channel();
         let change = Change {
             shared: self.clone(),
             messages,
         };
         self.environment.runtime.spawn_blocking(move || {
-            let result = change
-                .shared
-                .environment
-                .runtime
-                .block_on(change.run(command));
+            let result = change.shared.environment.runtime.block_on(run(&change));
             let _ = change.messages.send(Message::Ended(result));
         });
         receiver
@@ -119,7 +130,7 @@ impl Changes {
 impl Change {
     async fn run(&self, command: Command) -> Result<String, Failure> {
         let tag = match command {
-            Command::Insert(rows) => return self.insert(rows).await,
+            Command::Insert(rows) => return self.insert(rows, None).await,
             Command::Modify(sql, zone) => return self.modify(&sql, zone).await,
             Command::Deploy(job) => self.deploy(job).await.map_err(Failure::from),
             Command::Create(table) => {

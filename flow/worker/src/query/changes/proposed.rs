@@ -7,9 +7,9 @@ use flow_query::Error;
 use flow_state::Result;
 use tokio::task::block_in_place;
 
-use super::Change;
 use super::conflicts::Batches;
 use super::modify::batches_of;
+use super::{Change, Failure};
 
 /// The rows of a statement, and the table for which it was planned.
 pub(super) struct Proposed {
@@ -44,9 +44,18 @@ impl Proposed {
 }
 
 impl Change {
-    /// Computes the rows of a statement's plan.
-    pub(super) async fn compute_values(&self, plan: &Plan) -> Result<Proposed> {
-        let (table, mut rows) = (plan.sinks[0].table.clone(), Vec::new());
+    /// Computes the rows of a statement's plan, and puts them after the `earlier` ones.
+    pub(super) async fn compute_values(
+        &self,
+        plan: &Plan,
+        earlier: Option<Proposed>,
+    ) -> Result<Proposed, Failure> {
+        let table = plan.sinks[0].table.clone();
+        let mut rows = match earlier {
+            Some(it) if it.table.columns == table.columns => it.rows,
+            Some(it) => Vec::from_iter(it.rows_for(&table)?.into_iter().map(Row::insert)),
+            None => Vec::new(),
+        };
         self.compute(plan.clone(), |it| rows.extend(it)).await?;
         Ok(Proposed { table, rows })
     }

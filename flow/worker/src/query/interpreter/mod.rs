@@ -1,6 +1,7 @@
 //! The one path of a statement, from the shell, a file, the console or a PostgreSQL client. An
 //! entrance only splits its input and presents the replies.
 
+mod load;
 mod views;
 
 use std::sync::{Arc, Mutex};
@@ -12,6 +13,7 @@ use flow_runtime::catalog::Rights;
 use flow_sql::{Command, Outcome, Session};
 use flow_state::names::jobs_topic;
 use futures::{StreamExt, stream};
+use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::changes::needs::Needs;
 use super::changes::{Changes, Failure, Message, Origin};
@@ -104,6 +106,23 @@ fn plan(
         ).into());
     }
     Ok(Step::Other(session.execute(sql)?))
+}
+
+/// Serves a running change, and returns its command tag.
+async fn await_end(
+    mut messages: UnboundedReceiver<Message>,
+    entrance: &mut impl Entrance,
+) -> Result<String, Failure> {
+    loop {
+        match messages.recv().await {
+            Some(Message::Notice(text)) => entrance.notice(text).await,
+            Some(Message::Authorize(needs, reply)) => {
+                drop(reply.send(entrance.authorize(needs).await))
+            }
+            Some(Message::Ended(result)) => return result,
+            None => return Err(Error::unreadable("internal error: the statement panicked").into()),
+        }
+    }
 }
 
 /// Runs the statements of one client.
@@ -213,24 +232,8 @@ impl Interpreter {
             | Command::AddColumns(_)
             | Command::Drop(_) => None,
         };
-        let mut messages = self.client.start(command);
-        loop {
-            match messages.recv().await {
-                Some(Message::Notice(text)) => entrance.notice(text).await,
-                Some(Message::Authorize(needs, reply)) => {
-                    drop(reply.send(entrance.authorize(needs).await))
-                }
-                Some(Message::Ended(result)) => {
-                    return Ok(Reply::Changed {
-                        tag: result?,
-                        created,
-                    });
-                }
-                None => {
-                    return Err(Error::unreadable("internal error: the statement panicked").into());
-                }
-            }
-        }
+        let tag = await_end(self.client.start(command), entrance).await?;
+        Ok(Reply::Changed { tag, created })
     }
 
     async fn definition(&self, name: &str) -> Result<String, Error> {

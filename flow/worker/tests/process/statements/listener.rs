@@ -1,5 +1,7 @@
 //! What is particular to writing over the PostgreSQL listener.
 
+mod files;
+
 use super::{Cluster, PAYMENTS};
 use crate::serving::{psql, python, url};
 

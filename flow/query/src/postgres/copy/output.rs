@@ -4,9 +4,7 @@ use std::fmt::Debug;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use datafusion::execution::SendableRecordBatchStream;
-use datafusion::sql::sqlparser::ast::{
-    CopyLegacyCsvOption, CopyLegacyOption, CopyOption, CopySource, CopyTarget, Statement,
-};
+use datafusion::sql::sqlparser::ast::{CopySource, CopyTarget, Statement};
 use futures::{Sink, SinkExt, TryStreamExt};
 use pgwire::api::portal::Format;
 use pgwire::api::results::Tag;
@@ -14,49 +12,21 @@ use pgwire::error::{PgWireError, PgWireResult};
 use pgwire::messages::PgWireBackendMessage as Message;
 use pgwire::messages::copy::{CopyData, CopyDone, CopyOutResponse};
 
-use super::encode;
+use super::{BINARY_HEADER, ESCAPES, Kind, Options, query_of};
+use crate::Result;
 use crate::erased::Erased;
-use crate::error::code;
+use crate::postgres::encode;
 use crate::result_names::shown;
-use crate::{Error, Result, syntax};
-
-/// The signature, no flags and no extension.
-const BINARY_HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
-
-/// The output format of `COPY`.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Kind {
-    #[default]
-    Text,
-    Csv,
-    Binary,
-}
-
-/// The options of a `COPY` statement.
-#[derive(Default)]
-struct Options {
-    kind: Kind,
-    delimiter: Option<char>,
-    null: Option<String>,
-    has_header: bool,
-}
 
 /// A parsed `COPY … TO STDOUT`.
-pub(super) struct CopyOut {
-    pub(super) query: Erased<Statement>,
+pub(in crate::postgres) struct CopyOut {
+    pub(in crate::postgres) query: Erased<Statement>,
     options: Options,
-}
-
-fn unsupported(option: impl std::fmt::Display) -> Error {
-    Error::new(
-        code::UNSUPPORTED,
-        format!("the option {option} of COPY is not supported"),
-    )
 }
 
 impl CopyOut {
     /// Recognizes the statement. Returns `None` for any other, including a `COPY` that would write.
-    pub(super) fn of(statement: &Statement) -> Result<Option<Self>> {
+    pub(in crate::postgres) fn of(statement: &Statement) -> Result<Option<Self>> {
         let Statement::Copy {
             source,
             to: true,
@@ -73,53 +43,16 @@ impl CopyOut {
             CopySource::Table {
                 table_name,
                 columns,
-            } => {
-                let names = Vec::from_iter(columns.iter().map(ToString::to_string)).join(", ");
-                let names = if names.is_empty() { "*" } else { &names };
-                syntax::parse_one(&format!("SELECT {names} FROM {table_name}"))?
-            }
+            } => query_of(table_name, columns)?,
         };
-
-        let mut options = Options::default();
-        for option in listed {
-            match option {
-                CopyOption::Format(name) => {
-                    options.kind = match name.value.to_lowercase().as_str() {
-                        "text" => Kind::Text,
-                        "csv" => Kind::Csv,
-                        "binary" => Kind::Binary,
-                        _ => return Err(unsupported(option)),
-                    }
-                }
-                CopyOption::Delimiter(delimiter) => options.delimiter = Some(*delimiter),
-                CopyOption::Null(text) => options.null = Some(text.clone()),
-                CopyOption::Header(has_header) => options.has_header = *has_header,
-                _ => return Err(unsupported(option)),
-            }
-        }
-        for option in legacy_options {
-            match option {
-                CopyLegacyOption::Binary => options.kind = Kind::Binary,
-                CopyLegacyOption::Csv(more)
-                    if more.iter().all(|it| *it == CopyLegacyCsvOption::Header) =>
-                {
-                    options.kind = Kind::Csv;
-                    options.has_header |= !more.is_empty();
-                }
-                CopyLegacyOption::Delimiter(delimiter) => options.delimiter = Some(*delimiter),
-                CopyLegacyOption::Null(text) => options.null = Some(text.clone()),
-                CopyLegacyOption::Header => options.has_header = true,
-                _ => return Err(unsupported(option)),
-            }
-        }
         Ok(Some(Self {
             query: Erased::new(query),
-            options,
+            options: Options::new(listed, legacy_options)?,
         }))
     }
 
     /// Sends the result of its query.
-    pub(super) async fn send<C>(
+    pub(in crate::postgres) async fn send<C>(
         &self,
         client: &mut C,
         batches: SendableRecordBatchStream,
@@ -187,15 +120,15 @@ fn cells(mut row: Bytes) -> Vec<Option<String>> {
 }
 
 impl Options {
-    fn write_line(&self, out: &mut BytesMut, cells: &[Option<String>]) {
+    pub(super) fn write_line(&self, out: &mut BytesMut, cells: &[Option<String>]) {
         let is_csv = self.kind == Kind::Csv;
-        let delimiter = self.delimiter.unwrap_or(if is_csv { ',' } else { '\t' });
-        let null = self
-            .null
-            .as_deref()
-            .unwrap_or(if is_csv { "" } else { "\\N" });
-        let escape = |c: char| match "\x08\x0c\n\r\t\x0b".find(c) {
-            Some(at) => format!("\\{}", &"bfnrtv"[at..=at]),
+        let (delimiter, null, quote) = (self.delimiter(), self.null(), self.quote());
+        let in_quotes = |c: char| match c == quote || c == self.escape() {
+            true => format!("{}{c}", self.escape()),
+            false => c.to_string(),
+        };
+        let escape = |c: char| match ESCAPES.0.find(c) {
+            Some(at) => format!("\\{}", &ESCAPES.1[at..=at]),
             None if c == '\\' || c == delimiter => format!("\\{c}"),
             None => c.to_string(),
         };
@@ -203,9 +136,14 @@ impl Options {
             None => null.to_owned(),
             Some(text) if !is_csv => text.chars().map(escape).collect(),
             Some(text)
-                if text == null || text == "\\." || text.contains([delimiter, '"', '\n', '\r']) =>
+                if text == null
+                    || text == "\\."
+                    || text.contains([delimiter, quote, '\n', '\r']) =>
             {
-                format!("\"{}\"", text.replace('"', "\"\""))
+                format!(
+                    "{quote}{}{quote}",
+                    String::from_iter(text.chars().map(in_quotes))
+                )
             }
             Some(text) => text.clone(),
         });
