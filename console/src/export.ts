@@ -3,7 +3,7 @@
 import { type Content, exact, type ShownRecord } from "./decoding";
 import { download, openSpool } from "./download";
 import { count } from "./format";
-import { csvCell, isNumberInSpreadsheet } from "./spreadsheet";
+import { csvCell } from "./spreadsheet";
 import type { Row } from "./sql";
 import { SHEET_ROWS_MAX, sheetRow, workbook, XLSX_TYPE } from "./workbook";
 
@@ -88,11 +88,7 @@ const FORMATS = {
     mediaType: "text/csv",
     // Excel needs the byte order mark to read UTF-8.
     head: ({ heading }) => `\ufeff${heading}\r\n`,
-    line: ({ cells, numeric }, item) => {
-      const cell = (text: string | null, column: number): string =>
-        numeric[column] && isNumberInSpreadsheet(text ?? "") ? `"${text}"` : csvCell(text);
-      return `${cells(item).map(cell).join()}\r\n`;
-    },
+    line: ({ cells }, item) => `${cells(item).map(csvCell).join()}\r\n`,
     tail: "",
   },
 } satisfies Record<string, Format>;

@@ -14,12 +14,11 @@ export function isNumberInSpreadsheet(text: string): boolean {
   return isFraction || isExactInSpreadsheet(text);
 }
 
-/** A cell that a spreadsheet would run as a formula, or change as a number, gets an apostrophe, which makes it text. */
+/** A cell that a spreadsheet would run as a formula gets an apostrophe. A number such as `-1e5` or `+49 (30) 12-34` can call nothing. */
 export function csvCell(text: string | null): string {
   if (text === null) return "";
   const trimmed = text.trim();
-  const isNumber = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(trimmed);
-  const needsMark = isNumber ? !isExactInSpreadsheet(trimmed) : /^[=+\-@]/.test(trimmed);
+  const needsMark = /^[=+\-@]/.test(trimmed) && !/^[+-][\d ().,/:+-]*(\de[+-]?\d+)?$/i.test(trimmed);
   // Where the list separator is a semicolon, Excel begins a cell after each one, and after each line break.
   const marked = text.replaceAll('"', '""').replace(/[;\r\n](?=[ \t"]*[=+\-@])/g, "$&'");
   return `"${needsMark ? "'" : ""}${marked}"`;

@@ -142,7 +142,7 @@ test("exports have whole values and exact numbers, and no formulas", async () =>
     JSON.parse(json).map((record: { value: unknown }) => record.value),
     [...values.slice(0, -1), JSON.parse(long)],
   );
-  const cells = [`"'=1+1"`, `"' @SUM(A1)"`, '"-5"', `"'9007199254740993"`, `"'007"`, '"a,""b""\nc"', ""];
+  const cells = [`"'=1+1"`, `"' @SUM(A1)"`, '"-5"', '"9007199254740993"', '"007"', '"a,""b""\nc"', ""];
   const lines = cells.map((cell, n) => `"0","${n}","2020-01-01T00:00:00.000Z",${n === 0 ? `"'+k"` : ""},${cell},\r\n`);
   assert.equal(await exported("CSV", 7), `\ufeffpartition,offset,timestamp,key,value,headers\r\n${lines.join("")}`);
 

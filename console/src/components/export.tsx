@@ -31,8 +31,8 @@ export function Export({ title, formats, run, children }: Props): VNode {
       <Choice label="Format" name="format" options={formats} />
       {children}
       <p class="muted">
-        XLSX keeps text as text in a spreadsheet. CSV changes values: it inserts apostrophes, also inside a value,
-        wherever a spreadsheet could run a formula or change a number.
+        XLSX keeps text as text in a spreadsheet. CSV has an apostrophe, also inside a value, wherever a spreadsheet
+        could run a formula.
       </p>
       <p class="meter" role="status">
         {progress?.share !== undefined && <progress value={progress.share} aria-label="Export" />}
