@@ -144,12 +144,12 @@ fn json_in_a_string_column_is_printed_as_by_flink() {
 #[test]
 fn json_strings_may_have_control_characters_unless_the_format_is_strict() {
     let record = b"{\"un\tused\":[\"\n\"],\"s\":\"\ta\r\n\\n\0\"}";
-    for (name, expected) in [("json", "\ta\r\n\n\0".into()), ("json-strict", Value::Null)] {
-        assert_eq!(
-            decode(&format(name, 1), record).unwrap(),
-            [Row::insert(vec![expected])]
-        );
-    }
+    assert_eq!(
+        decode(&format("json", 1), record).unwrap(),
+        [Row::insert(vec!["\ta\r\n\n\0".into()])]
+    );
+    let error = decode(&format("json-strict", 1), record).unwrap_err();
+    assert!(error.cause.contains("malformed JSON"), "{error}");
 }
 
 #[test]

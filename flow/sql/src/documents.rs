@@ -20,6 +20,9 @@ pub const UNCHECKED: &str = "value.json-strict.unchecked";
 /// The option that lists the rows which must have no other members. `*` is the record itself.
 pub const CLOSED: &str = "value.json-strict.closed";
 
+/// The option that lists the fields of the type `STRING` which are times, unless they are used as text.
+pub const TIMES: &str = "value.json-strict.times";
+
 /// Whether such an option lists a field.
 pub fn lists(options: &Options, key: &str, field: &str) -> bool {
     let list = options.get(key);
@@ -50,6 +53,10 @@ pub(crate) enum Use {
     /// Any other operator or function of JSON.
     Json,
     Cast,
+    /// It is compared or ordered.
+    Compared,
+    /// It is the argument of a function, or of an operator of text.
+    Text,
     Other,
 }
 
@@ -118,6 +125,13 @@ impl Mentions {
         }
     }
 
+    /// Whether a string of RFC 3339 is a time. A cast or a function reads it as it was written.
+    fn is_time(&self, name: &str) -> bool {
+        let is_raw = |it: &Use| matches!(it, Use::Cast | Use::Text);
+        self.uses(name).any(|it| *it == Use::Compared)
+            || !(self.keeps_rows || self.uses(name).any(is_raw))
+    }
+
     /// Whether they would mean the same if the column became `jsonb`.
     fn reads_raw_value(&self, name: &str) -> bool {
         let is_raw = |it: &Use| matches!(it, Use::Key(_) | Use::Json | Use::Cast);
@@ -135,7 +149,7 @@ impl Mentions {
                 Use::Key(key) => {
                     !(members.iter()).any(|it| it.name == *key && !has_rows(&it.data_type))
                 }
-                Use::Json | Use::Cast | Use::Other => true,
+                _ => true,
             });
         for member in members.iter() {
             self.close(format!("{path}.{}", member.name), member, is_whole, closed);
@@ -143,7 +157,7 @@ impl Mentions {
         closed.extend(is_whole.then_some(path));
     }
 
-    /// Makes a table what these statements read. Returns the columns that are `jsonb`.
+    /// Makes a table what these statements read. Returns the columns that are `jsonb` or times.
     pub fn apply(&self, table: &mut Table) -> Vec<usize> {
         let (mut columns, mut documents, mut closed) = (Vec::new(), Vec::new(), Vec::new());
         if !is_inferred(table) {
@@ -159,6 +173,12 @@ impl Mentions {
                 column.data_type = DataType::String;
                 columns.push(at);
                 documents.push(field);
+            } else if lists(&table.options, TIMES, &field)
+                && column.data_type == DataType::String
+                && self.is_time(&column.name)
+            {
+                column.data_type = DataType::TimestampLtz(6);
+                columns.push(at);
             } else {
                 self.close(field, &column.field(), self.has_star, &mut closed);
             }
@@ -174,7 +194,7 @@ impl Mentions {
         let documents = self.apply(table);
         if is_inferred(table) {
             let listed = table.columns.iter().enumerate().filter(|(at, it)| {
-                documents.contains(at)
+                (documents.contains(at) && it.data_type == DataType::String)
                     || (it.data_type != DataType::String && self.reads_raw_value(&it.name))
             });
             let names = Vec::from_iter(listed.map(|it| field_of_column(&it.1.name).to_owned()));

@@ -16,7 +16,7 @@ pub use columns::ColumnDecoder;
 use flow_model::{DataType, Field, Options};
 pub(crate) use read::Reader;
 pub(crate) use strict::StrictJson;
-pub use strict::{as_double, outline, parse_record};
+pub use strict::{as_double, as_instant, outline, parse_record};
 pub(crate) use write::Writer;
 pub use write::{write_string, write_value};
 

@@ -562,6 +562,7 @@ impl Pass<'_> {
 fn exact(scanner: &mut Scanner<'_>, data_type: &DataType) -> Option<Value> {
     match (data_type, scanner.peek()?) {
         (DataType::String, b'"') => scanner.string().map(Value::string),
+        (DataType::TimestampLtz(_), _) => super::as_instant(&scanner.string()?).map(Value::from),
         (DataType::Boolean, _) => scanner.bare()?.parse().ok().map(Value::Bool),
         (DataType::BigInt, _) => scanner.bare()?.parse().ok().map(Value::Int),
         (DataType::Double, _) => {

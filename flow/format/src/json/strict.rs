@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use flow_model::{DataType, Field, Need, Options, Row, Value};
+use flow_model::{DataType, Field, Need, Options, Row, Timestamp, Value, time};
 use serde_json::Value as Json;
 use thalweg_text::encoding::without_mark;
 
@@ -69,11 +69,14 @@ impl StrictJson {
 
     /// Reads the [`LISTS`]. A table that has them from `LIKE` may have another format.
     pub(crate) fn read_lists(scope: &str, options: &Options) -> [Option<String>; 3] {
-        LISTS.map(|name| {
+        let read = |name: &str| {
             let key = format!("{scope}json-strict.{name}");
             let is_set = options.iter().any(|it| it.0 == key);
             is_set.then(|| format!(";{};", options.get(&key).unwrap_or_default()))
-        })
+        };
+        // Only the planner uses this one.
+        read("times");
+        LISTS.map(read)
     }
 
     pub(crate) fn with_lists(mut self, lists: [Option<String>; 3]) -> Self {
@@ -124,7 +127,10 @@ fn is_json(data_type: &DataType) -> bool {
         T::Array(element) => is_json(element),
         T::Map(key, value) => **key == T::String && is_json(value),
         T::Row(fields) => fields.iter().all(|field| is_json(&field.data_type)),
-        scalar => matches!(scalar, T::Boolean | T::BigInt | T::Double | T::String),
+        scalar => matches!(
+            scalar,
+            T::Boolean | T::BigInt | T::Double | T::String | T::TimestampLtz(6)
+        ),
     }
 }
 
@@ -196,6 +202,24 @@ pub fn as_double(json: &Json) -> Option<f64> {
     let is_exact = json.is_f64() || number.abs() < EXACT_INTEGER_MAX;
     let digits = || (number.to_string(), json.to_string());
     (is_exact || matches!(digits(), (shortest, written) if shortest == written)).then_some(number)
+}
+
+/// Reads a time of RFC 3339, such as `2025-03-10T09:00:00.5+01:00`, and rounds it to microseconds.
+pub fn as_instant(text: &str) -> Option<Timestamp> {
+    let (local, offset) = match text.as_bytes() {
+        [local @ .., b'Z'] => (local, 0),
+        [local @ .., sign @ (b'+' | b'-'), h1, h2, b':', m1, m2] => {
+            let millis = time::parse_time(&[*h1, *h2, b':', *m1, *m2])?.millis;
+            (local, if *sign == b'+' { millis } else { -millis })
+        }
+        _ => return None,
+    };
+    let local = time::parse_timestamp(local, b'T')?;
+    let nanos = (local.nanos + 500) / 1000 * 1000;
+    Some(Timestamp {
+        millis: local.millis - offset + i64::from(nanos / 1_000_000),
+        nanos: nanos % 1_000_000,
+    })
 }
 
 impl Decode for StrictReader {
@@ -328,6 +352,9 @@ impl StrictJson {
             _ if json == "null" || !need.any() => Some(Value::Null),
             (DataType::String, Some(b'"')) => scanner.string().map(Value::string),
             (DataType::String, _) if self.takes_any_value(path) => printed(json).map(Value::string),
+            (DataType::TimestampLtz(_), _) => {
+                as_instant(&scanner.string().unwrap_or_default()).map(Value::from)
+            }
             (DataType::Boolean, _) => json.parse().ok().map(Value::Bool),
             (DataType::BigInt, _) => {
                 (json.parse().ok().or_else(|| whole(json.parse().ok()?))).map(Value::Int)

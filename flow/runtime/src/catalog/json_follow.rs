@@ -2,7 +2,7 @@
 
 use flow_model::{DataType, Field};
 use flow_plan::{Source, Table};
-use flow_sql::documents::{CLOSED, DOCUMENTS, UNCHECKED, is_inferred, lists, set_list};
+use flow_sql::documents::{CLOSED, DOCUMENTS, TIMES, UNCHECKED, is_inferred, lists, set_list};
 use flow_sql::field_of_column;
 
 /// Returns `old` with the members that only `new` has.
@@ -58,6 +58,8 @@ pub(crate) fn follow_documents(source: &Source, now: &Table, table: &mut Table) 
         unchecked.extend(now.options.get(UNCHECKED).map(str::to_owned));
     }
     set_list(&mut table.options, UNCHECKED, &unchecked);
+    // A column that is read as a time has that type by now, and the others remain text.
+    set_list(&mut table.options, TIMES, &[]);
     set_list(&mut table.options, DOCUMENTS, &documents);
     is_outgrown
 }

@@ -1,8 +1,8 @@
 //! Column types inferred from JSON values.
 
-use flow_format::json::as_double;
+use flow_format::json::{as_double, as_instant};
 use flow_model::{DataType, Field, Options};
-use flow_sql::documents::{DOCUMENTS, UNCHECKED, set_list};
+use flow_sql::documents::{DOCUMENTS, TIMES, UNCHECKED, set_list};
 use serde_json::Value as Json;
 
 /// Of the record, and within each of its fields. Objects that are used as maps never stop having new ones.
@@ -20,6 +20,8 @@ enum Shape {
     Scalar(DataType),
     /// BIGINT, with a value that no double holds.
     LargeInteger,
+    /// Strings that are all times of RFC 3339.
+    Instant,
     /// No other shape holds them.
     Mixed,
     Array(Box<Shape>),
@@ -44,11 +46,14 @@ pub struct Guess {
     pub(super) documents: Vec<String>,
     /// The paths of the texts that are no strings, or not only.
     pub(super) unchecked: Vec<String>,
+    /// The fields whose strings are times.
+    times: Vec<String>,
 }
 
 impl Guess {
     pub(super) fn set_options(&self, options: &mut Options) {
         set_list(options, DOCUMENTS, &self.documents);
+        set_list(options, TIMES, &self.times);
         options.set(UNCHECKED, self.unchecked.join(";"));
     }
 
@@ -107,6 +112,8 @@ impl JsonShape {
         for (name, shape, _) in &self.fields {
             if matches!(shape, Shape::Mixed | Shape::Array(_) | Shape::Object(_)) {
                 guess.documents.push(name.clone());
+            } else if matches!(shape, Shape::Instant) {
+                guess.times.push(name.clone());
             }
             shape.add_unchecked(name, &mut guess.unchecked);
         }
@@ -141,7 +148,7 @@ impl Shape {
             }],
             Self::Array(element) => element.untyped(),
             Self::Object(fields) => untyped_within(fields.iter().map(|it| (&it.0, &it.1))),
-            Self::Scalar(_) | Self::LargeInteger | Self::Mixed => Vec::new(),
+            Self::Scalar(_) | Self::LargeInteger | Self::Instant | Self::Mixed => Vec::new(),
         }
     }
 
@@ -154,7 +161,7 @@ impl Shape {
                 }
             }
             Self::Unknown | Self::Mixed | Self::Object(_) => paths.push(path.to_owned()),
-            Self::Scalar(_) | Self::LargeInteger => {}
+            Self::Scalar(_) | Self::LargeInteger | Self::Instant => {}
         }
     }
 
@@ -202,7 +209,10 @@ impl Shape {
             (Self::Unknown | Self::Scalar(BigInt), _) if value.is_f64() => {
                 *self = Self::Scalar(Double)
             }
-            (Self::Unknown | Self::Scalar(DataType::String), Json::String(_)) => {
+            (Self::Unknown | Self::Instant, Json::String(text)) if as_instant(text).is_some() => {
+                *self = Self::Instant
+            }
+            (Self::Unknown | Self::Instant | Self::Scalar(DataType::String), Json::String(_)) => {
                 *self = Self::Scalar(DataType::String)
             }
             _ => *self = Self::Mixed,
@@ -220,7 +230,7 @@ impl Shape {
                     .map(|(name, shape)| Field::new(name, shape.data_type()))
                     .collect(),
             ),
-            Self::Unknown | Self::Mixed | Self::Object(_) => DataType::String,
+            Self::Unknown | Self::Instant | Self::Mixed | Self::Object(_) => DataType::String,
         }
     }
 }

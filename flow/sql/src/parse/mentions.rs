@@ -8,6 +8,9 @@ use crate::documents::{Mentions, Use};
 const OF_ARRAYS: [&str; 6] = ["unnest", "cardinality", "element", "any", "some", "flatten"];
 /// Besides those that start with `jsonb_`.
 const OF_JSON: [&str; 3] = ["json_array_", "json_typeof", "to_json"];
+/// What stands beside a value whose order matters, and the functions for which it does.
+const ORDERS: [&str; 7] = ["<", "<=", ">", ">=", "between", "asc", "desc"];
+const ORDERING: [&str; 5] = ["min", "max", "least", "greatest", "descriptor"];
 
 /// A token's class, and its text, in lower case unless it is a string.
 type Token = (Class, String);
@@ -42,6 +45,10 @@ fn use_between(mut before: &[Token], after: &[Token]) -> Option<Use> {
         _ if previous(1) == "as" => return None,
         _ if function.starts_with("jsonb_") && !function.contains("build") => Use::Json,
         _ if OF_JSON.iter().any(|it| function.starts_with(it)) => Use::Json,
+        [next, _] if ORDERS.contains(&next) || ORDERS.contains(&previous(1)) => Use::Compared,
+        _ if previous(2) == "order" || ORDERING.contains(&function) => Use::Compared,
+        ["like" | "ilike" | "similar" | "~" | "||", _] | ["not", "like" | "ilike"] => Use::Text,
+        _ if previous(1) == "||" || !function.is_empty() => Use::Text,
         _ => Use::Other,
     })
 }

@@ -63,7 +63,10 @@ impl Planner<'_> {
                 }
             }
         } else {
-            documents::set_list(&mut table.options, documents::DOCUMENTS, &[]);
+            // In Flink's dialect, and so in an edited declaration, a STRING takes any value.
+            for key in [documents::DOCUMENTS, documents::UNCHECKED] {
+                documents::set_list(&mut table.options, key, &[]);
+            }
         }
         self.add_iceberg_read_settings(&mut table.options);
         let changelog = self.connectors.source(&table).at(table.position)?;

@@ -39,7 +39,7 @@ fn a_topic_is_a_table_of_its_json_fields_in_every_format() {
         }],
     ));
     let run = |options, sql| shell(&broker, &workspace, options, sql).succeeds();
-    let sql = "SELECT userId, n, geo.city AS city FROM `web.clicks` LIMIT 2";
+    let sql = "SELECT userId, n, geo.city AS city FROM `web.clicks` WHERE _offset < 2";
     assert_eq!(
         run("-o csv", sql),
         "userId,n,city\n007,1.0,東京\n\"a,\"\"b\u{1b}\",2.5,\n"
@@ -55,12 +55,21 @@ fn a_topic_is_a_table_of_its_json_fields_in_every_format() {
         ]
     );
     assert_eq!(
-        run("-o json", r#"SELECT _key, _value, n, _timestamp FROM topics."web.clicks" WHERE _offset > 1 AND _partition = 0 AND _timestamp >= '2023-11-14'"#).lines().collect::<Vec<_>>(),
+        run("-o json", r#"SELECT _key, _value, _timestamp FROM topics."web.clicks" WHERE _offset > 1 AND _partition = 0 AND _timestamp >= '2023-11-14'"#).lines().collect::<Vec<_>>(),
         [
-            r#"{"_key":null,"_value":"not JSON","n":null,"_timestamp":"2023-11-14 22:13:20+00:00"}"#,
-            r#"{"_key":"\\xff00","_value":null,"n":null,"_timestamp":"2023-11-14 22:13:20+00:00"}"#
+            r#"{"_key":null,"_value":"not JSON","_timestamp":"2023-11-14 22:13:20+00:00"}"#,
+            r#"{"_key":"\\xff00","_value":null,"_timestamp":"2023-11-14 22:13:20+00:00"}"#
         ]
     );
+    assert_eq!(
+        run(
+            "-o json",
+            "SELECT n, geo FROM `web.clicks` WHERE _offset IN (0, 3)"
+        ),
+        "{\"n\":1.0,\"geo\":{\"city\": \"東京\"}}\n{\"n\":null,\"geo\":null}\n"
+    );
+    shell(&broker, &workspace, "", "SELECT n FROM `web.clicks`")
+        .fails_with("offset 2: the record is not a JSON object");
     assert!(
         run("-o csv", "SHOW TABLES; DESCRIBE `web.clicks`")
             .starts_with("schema,name\ntopics,web.clicks\nname,type,key\nuserId,STRING,")

@@ -486,7 +486,7 @@ fn a_long_scan_keeps_the_order_and_the_values_of_its_records() {
         0 => format!(r#"{{"id":{id},"name":"é{id}","half":{id}.5}}"#),
         1 => format!(r#"{{"half":{id}.5,"name":"\n{id}","id":{id}}}"#),
         2 => format!(r#"{{"id": {id}}}"#),
-        _ => "no JSON".to_owned(),
+        _ => "null".to_owned(),
     };
     // Each partition is a chunk, and the later ones are decoded ahead.
     for partition in 0..20 {

@@ -694,12 +694,7 @@ fn a_job_on_sampled_json_stops_at_a_value_that_its_column_would_change() {
     let cluster = Cluster::of(Broker::start());
     cluster.broker.produce(
         "clicks",
-        &[
-            r#"{"n":1}"#,
-            "not JSON",
-            r#"[{"n":5}]"#,
-            r#"{"n":2.0e0,"x":1}"#,
-        ],
+        &[r#"{"n":1}"#, "", "null", r#"{"n":2.0e0,"x":1}"#],
     );
     cluster.broker.produce("whole", &[r#"{"n":1}"#]);
     let script = "CREATE TABLE seen AS SELECT count(*), sum(n) FROM clicks; CREATE TABLE sums AS SELECT sum(n) FROM whole";

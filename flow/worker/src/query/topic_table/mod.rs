@@ -78,7 +78,8 @@ impl Sampled {
 
     fn read_by(&self, mentions: &Mentions, learned: &Learned) -> Read {
         let (mut table, mut untyped) = (self.table.clone(), self.untyped.clone());
-        let documents = mentions.apply(&mut table);
+        let mut documents = mentions.apply(&mut table);
+        documents.retain(|at| table.columns[*at].data_type == DataType::String);
         untyped.retain(|it| !documents.contains(&it.path[0]));
         let jsonb = |at: &usize| {
             (

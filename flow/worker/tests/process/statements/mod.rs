@@ -4,6 +4,7 @@
 mod attempts;
 mod committed;
 mod console;
+mod documents;
 mod entrances;
 mod failures;
 mod foreign_events;

@@ -1,0 +1,179 @@
+//! JSON topics are documents, and no result depends on their sample.
+
+use fastrand::Rng;
+
+use super::Cluster;
+use crate::broker::{batches, record};
+use crate::connectors::postgres::Postgres;
+
+impl Cluster {
+    /// Creates a topic in which no sample of a query has the `hidden` records.
+    fn hide(&self, topic: &str, usual: &str, hidden: &[&str]) {
+        self.broker.create(topic, 1);
+        let values = [&[usual; 1500][..], hidden, &[usual; 1500][..]].concat();
+        (self.broker).send(batches(topic, 0, values.into_iter().map(record)));
+    }
+}
+
+#[test]
+fn a_query_sees_what_its_sample_has_missed() {
+    let cluster = Cluster::start("");
+    let usual = r#"{"props":{"page":"/"},"amount":9,"code":"a","error":{"code":1},"n":1}"#;
+    let late =
+        r#"{"props":{"coupon":"x","page":"/"},"amount":"25","code":7,"error":"no","more":1}"#;
+    cluster.hide("t", usual, &[r#"{"amount":100}"#, late]);
+    for (sql, expected) in [
+        ("SELECT count(props->>'coupon') FROM t", "1"),
+        ("SELECT count(error->>'code') FROM t", "3000"),
+        ("SELECT max(amount::numeric)::int FROM t", "100"),
+        ("SELECT count(props.page) FROM t", "3001"),
+        (
+            "SELECT count(props->>'coupon') FROM t WHERE props.page = '/'",
+            "1",
+        ),
+        (
+            "SELECT props FROM t WHERE _offset = 1501",
+            r#""{""page"": ""/"", ""coupon"": ""x""}""#,
+        ),
+    ] {
+        let found = cluster.shell(sql).succeeds();
+        assert_eq!(found.lines().nth(1), Some(expected), "{sql}");
+    }
+    let all = cluster
+        .shell("SELECT * FROM t WHERE _offset = 1501")
+        .succeeds();
+    assert!(all.lines().next().unwrap().contains(",more,"), "{all}");
+    for field in ["amount", "code"] {
+        (cluster.shell(&format!("SELECT max({field}) FROM t"))).fails_with("x::numeric");
+    }
+}
+
+#[test]
+fn a_record_that_is_no_json_object_is_an_error_with_its_offset() {
+    let cluster = Cluster::start("");
+    for (at, bad) in [r#"{"n":1"#, "{\"n\":1,\"s\":\"\t\"}", r#"[{"n":1}]"#]
+        .iter()
+        .enumerate()
+    {
+        cluster
+            .broker
+            .produce(&format!("t{at}"), &[r#"{"n":2}"#, bad, ""]);
+        let sum = format!("SELECT sum(n) FROM t{at}");
+        (cluster.psql(&sum)).fails_with("offset 1: the record is not a JSON object");
+        let others = format!("{sum} WHERE NOT (_partition = 0 AND _offset = 1)");
+        assert_eq!(cluster.psql(&others).succeeds(), "2\n");
+        let text = format!("SELECT _value FROM t{at} WHERE _offset = 1");
+        assert_eq!(cluster.psql(&text).succeeds(), format!("{bad}\n"));
+    }
+}
+
+#[test]
+fn an_object_with_ids_as_keys_loses_no_value() {
+    let cluster = Cluster::start("");
+    let values = Vec::from_iter((0..1200).map(|it| format!(r#"{{"m":{{"u{it}":1}}}}"#)));
+    let mut values = Vec::from_iter(values.iter().map(String::as_str));
+    values.push(r#"{"m":{"last":0.10},"z":2}"#);
+    cluster.broker.produce("t", &values);
+    let row = cluster
+        .psql("SELECT * FROM t WHERE _offset = 1200")
+        .succeeds();
+    assert!(row.starts_with(r#"{"last": 0.10}|2|"#), "{row}");
+}
+
+#[test]
+fn a_view_follows_late_members_and_mixed_values() {
+    let cluster = Cluster::start("");
+    let first = r#"{"props":{"page":"/"},"amount":9,"at":"2025-03-10T09:00:00Z"}"#;
+    cluster.broker.produce("t", &[first, r#"{"amount":100}"#]);
+    let views = [
+        ("count(props->>'coupon') AS n", "1\n"),
+        (
+            "count(props.page) AS a, count(props->>'coupon') AS b",
+            "1|1\n",
+        ),
+        ("sum(amount::numeric)::int AS n", "134\n"),
+        (
+            "count(*) FILTER (WHERE at >= '2025-03-10 12:00') AS n",
+            "1\n",
+        ),
+    ];
+    for (at, (items, _)) in views.iter().enumerate() {
+        cluster.view(&format!("v{at}"), &format!("SELECT {items} FROM t"));
+    }
+    let late = r#"{"props":{"coupon":"x"},"amount":"25","at":"2025-03-10T08:00:00.5-05:00"}"#;
+    cluster.broker.produce("t", &[late]);
+    for (at, (items, expected)) in views.iter().enumerate() {
+        cluster.becomes(&format!("SELECT * FROM v{at}"), expected);
+        cluster.becomes(&format!("SELECT {items} FROM t"), expected);
+    }
+    cluster.becomes("SELECT max(at) FROM t", "2025-03-10 13:00:00.5+00\n");
+    cluster.becomes("SELECT substr(at, 12, 2) FROM t WHERE _offset = 2", "08\n");
+}
+
+fn value(rng: &mut Rng, depth: usize) -> String {
+    let scalars = ["null", "7", "-0.10", "true", r#""25""#, r#""é\n""#];
+    match rng.u8(..if depth < 2 { 4 } else { 2 }) {
+        2 => format!("[{},{}]", value(rng, depth + 1), value(rng, depth + 1)),
+        3 => object(rng, depth + 1),
+        _ => scalars[rng.usize(..scalars.len())].to_owned(),
+    }
+}
+
+fn object(rng: &mut Rng, depth: usize) -> String {
+    let members = (0..rng.u8(..4)).map(|_| {
+        let name = ["a", "b", "ab"][rng.usize(..3)];
+        format!(r#""{name}":{}"#, value(rng, depth))
+    });
+    format!("{{{}}}", Vec::from_iter(members).join(","))
+}
+
+/// The views are planned from one record, and the others come later, in any partition.
+#[test]
+fn generated_documents_give_the_results_of_postgres() {
+    let (cluster, server) = (
+        Cluster::start(""),
+        Postgres::start("CREATE TABLE t (doc jsonb)"),
+    );
+    let rng = &mut Rng::with_seed(7);
+    let first = r#"{"id":0,"p":{"a":1},"n":1}"#;
+    cluster.broker.create("t", 12);
+    (cluster.broker).send(batches("t", 0, [record(first)]));
+    let queries = [
+        "SELECT id, p, p->'a' AS a, p->>'b' AS b, p#>>'{ab,0}' AS c FROM t",
+        "SELECT count(p->'ab'->>'a') AS a, sum(n::numeric)::int AS n FROM t",
+    ];
+    for (at, query) in queries.iter().enumerate() {
+        cluster.view(&format!("v{at}"), query);
+    }
+
+    let mut records = vec![first.to_owned()];
+    for id in 1..200 {
+        let (p, n) = (
+            value(rng, 0),
+            ["3", "\"25\"", "0.25", "null"][rng.usize(..4)],
+        );
+        let mut members = [
+            format!(r#""id":{id}"#),
+            format!(r#""p":{p}"#),
+            format!(r#""n":{n}"#),
+        ];
+        rng.shuffle(&mut members);
+        records.push(format!("{{{}}}", members.join(",")));
+    }
+    for (partition, part) in records[1..].chunks(17).enumerate() {
+        let part = part.iter().map(|it| record(it));
+        cluster.broker.send(batches("t", partition as i32, part));
+    }
+    server.sql(&format!(
+        "INSERT INTO t VALUES ('{}')",
+        records.join("'), ('")
+    ));
+    let columns =
+        "SELECT (doc->>'id')::int AS id, nullif(doc->'p', 'null') AS p, doc->>'n' AS n FROM t";
+    for (at, query) in queries.iter().enumerate() {
+        let expected = server.sql(&format!("WITH t AS ({columns}) {query} ORDER BY 1"));
+        let expected = format!("{}\n", expected.trim_end());
+        cluster.becomes(&format!("{query} ORDER BY 1"), &expected);
+        cluster.becomes(&format!("SELECT * FROM v{at} ORDER BY 1"), &expected);
+    }
+}
