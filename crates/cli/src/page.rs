@@ -46,8 +46,9 @@ With `--json` or `--csv`, `--key-field` names the key, and a CSV row becomes a J
 line stops the command, and the records before it are stored. Text is UTF-8, unless its byte order mark or `--encoding` says otherwise.
 Without `--json` and `--csv`, a line may have any bytes.
 
-If the topic has a schema, each CSV cell gets the type of the field with its column's name, in any case, and the columns of a key's schema
-make the key. An empty cell is null where the schema allows that, and `""` is an empty string. Without a schema, a column is numeric if each of its filled cells
+In a table of `CREATE TABLE`, or a topic with a schema, each CSV cell gets the type of the field with its column's name, in any case, and the key's
+columns make the key. An empty cell is null where that is allowed, and `""` is an empty string. Times are in ISO 8601, and in a table those without a zone are UTC.
+A cell that would have to be rounded is refused, and so is a table's array: psql's [`\copy`](flow/statements.md#copy) takes both. Any other column is numeric if each of its filled cells
 is a JSON number. Numbers are stored as they are written, and `00123` makes its column text. To find those columns, `produce` reads a pipe to its end
 first, into a temporary file. `--strings` stores every cell as a string instead.
 

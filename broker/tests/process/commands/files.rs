@@ -164,3 +164,47 @@ fn empty_lines_are_records_only_on_request() {
     assert_eq!(dry_run(&[], "a\n\r\nb\n\n"), ["a", "b"]);
     assert_eq!(dry_run(&["--format", "%v"], "a\n\nb\n"), ["a", "", "b"]);
 }
+
+#[cfg(feature = "http-api")]
+#[test]
+fn cells_get_the_types_of_a_schema() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(dir.path());
+    let avro = r#"{"type":"record","name":"R","fields":[{"name":"n","type":"double"},{"name":"s","type":["null","string"]},
+        {"name":"zip","type":"string"},{"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}}]}"#;
+    let protobuf = r#"syntax = "proto3"; import "google/protobuf/timestamp.proto";
+        message R { double n = 1; optional string s = 2; string zip = 3; google.protobuf.Timestamp at = 4; }"#;
+    let json = r#"{"type":"object","properties":{"s":{"type":["null","string"]},"zip":{"type":"string"},
+        "at":{"type":"string","format":"date-time"}}}"#;
+    for (topic, schema) in [("avsc", avro), ("proto", protobuf), ("json", json)] {
+        let saved = tempfile::Builder::new()
+            .suffix(&format!(".{topic}"))
+            .tempfile()
+            .unwrap();
+        std::fs::write(&saved, schema).unwrap();
+        let (subject, path) = (format!("{topic}-value"), saved.path().to_str().unwrap());
+        run_ok(&broker, &["schema", "register", &subject, path], b"");
+        let file = b"n,s,ZIP,at\n7.05,,10115,2024-01-05 10:00:00+01\n";
+        run_ok(&broker, &["produce", topic, "--csv"], file);
+        let value = run_ok(
+            &broker,
+            &["consume", topic, "--from-beginning", "--decode"],
+            b"",
+        );
+        let value: serde_json::Value = serde_json::from_str(&value).unwrap();
+        assert_eq!(value["n"].to_string(), "7.05", "{topic}");
+        assert!(value["s"].is_null() && value["zip"] == "10115", "{value}");
+        let time = value["at"].as_str().unwrap();
+        assert!(time.starts_with("2024-01-05T09:00:00"), "{value}");
+    }
+    let output = run(
+        &broker,
+        &["produce", "avsc", "--csv"],
+        b"n,zip,at\n1,a,1704448800\n",
+    );
+    assert!(
+        output.stderr.contains("a time such as"),
+        "{}",
+        output.stderr
+    );
+}

@@ -2,6 +2,8 @@
 
 use serde_json::value::RawValue;
 
+use super::cell_time::Moment;
+use super::table_columns::SqlColumn;
 use crate::source::{InputError, shortened};
 
 /// Where the columns of a table get their types.
@@ -12,8 +14,10 @@ pub(crate) enum Typing {
     Inferred,
     /// Every cell is a string.
     Strings,
-    /// The fields of the schemas of keys and of values. Other columns are text.
+    /// The fields of the schemas of keys and of values. Other columns are inferred.
     Declared([Vec<(String, CellType)>; 2]),
+    /// The key and all columns of a table of `CREATE TABLE`.
+    Table([Vec<(String, CellType)>; 2]),
 }
 
 /// The type of a column.
@@ -22,6 +26,7 @@ pub(crate) enum CellType {
     Text,
     /// Each filled cell is a JSON number, and is stored as it is written.
     Number,
+    Sql(SqlColumn),
     /// A cell gets the first of these forms that it has, and is otherwise a string.
     #[cfg_attr(
         not(feature = "schemas"),
@@ -43,8 +48,21 @@ pub(crate) enum Form {
     Text,
     Number,
     Boolean,
+    Time,
     /// An object or an array.
     Nested,
+}
+
+impl Typing {
+    /// Whether it has a field for this column.
+    pub(crate) fn declares(&self, column: &str) -> bool {
+        match self {
+            Self::Declared([_, value]) | Self::Table([_, value]) => {
+                value.iter().any(|it| super::fields::same(&it.0, column))
+            }
+            Self::Inferred | Self::Strings => false,
+        }
+    }
 }
 
 pub(super) fn quoted(text: &str) -> String {
@@ -63,7 +81,7 @@ pub(super) fn is_numeric(cell: &str) -> bool {
 }
 
 /// Spells a number as JSON does, so that `+007.` is `7` and `-.5` is `-0.5`.
-fn number(text: &str) -> Option<String> {
+pub(super) fn number(text: &str) -> Option<String> {
     let (sign, digits) = match text.strip_prefix('-') {
         Some(digits) => ("-", digits),
         None => ("", text.strip_prefix('+').unwrap_or(text)),
@@ -77,7 +95,7 @@ fn number(text: &str) -> Option<String> {
 }
 
 impl Form {
-    fn json(self, cell: &str) -> Option<String> {
+    pub(super) fn json(self, cell: &str) -> Option<String> {
         let text = cell.trim();
         match self {
             Self::Text => Some(quoted(cell)),
@@ -87,6 +105,7 @@ impl Form {
                 "false" | "f" | "no" | "n" | "off" | "0" => Some("false".to_owned()),
                 _ => None,
             },
+            Self::Time => Moment::parse(text).map(|it| it.json("T")),
             Self::Nested => {
                 (text.starts_with(['{', '[']) && is_json(text)).then(|| text.to_owned())
             }
@@ -101,6 +120,7 @@ impl CellType {
         let null = || "null".to_owned();
         Ok(match self {
             Self::Text => Some(quoted(cell)),
+            Self::Sql(column) => Some(column.json(cell, is_quoted)?),
             Self::Number if !is_numeric(cell) => {
                 let reason = format!(
                     "the file has changed, and '{}' is no number",

@@ -209,40 +209,72 @@ impl RowReader {
     }
 
     /// Gives the columns their first types. Returns true if [`Self::observe`] must see all rows.
-    pub(crate) fn set_typing(&mut self, typing: &Typing) -> bool {
-        let is_whole = self.layout == Layout::Whole && self.selection.value.is_none();
-        match typing {
-            Typing::Inferred if is_whole => {
-                for member in &mut self.members {
-                    member.cell_type = CellType::Number;
-                }
-                return true;
+    pub(crate) fn set_typing(&mut self, typing: &Typing) -> Result<bool, InputError> {
+        let (key, value): (&[_], &[_]) = match typing {
+            _ if self.layout != Layout::Whole || self.selection.value.is_some() => {
+                return Ok(false);
             }
-            Typing::Declared([key, value]) if is_whole => {
-                let member = |(name, cell_type): &(String, CellType)| {
-                    Some(Member {
-                        column: fields::position(name, &self.names)?,
-                        name: quoted(name),
-                        cell_type: cell_type.clone(),
-                    })
-                };
-                // Of two fields that differ only in case, a column gets the one of its own spelling.
-                let mut declared = Vec::from_iter(value.iter().filter_map(member));
-                declared.sort_by_key(|it| it.name == self.members[it.column].name);
-                let key: Option<Vec<_>> = key.iter().map(member).collect();
-                for member in declared {
-                    let column = member.column;
-                    self.members[column] = member;
-                }
-                let named = self.selection.key.as_deref();
-                let named = named.and_then(|it| fields::position(it, &self.names));
-                let is_meant =
-                    |key: &Vec<Member>| named.is_none_or(|at| key.iter().any(|it| it.column == at));
-                self.key_members = key.filter(is_meant).unwrap_or_default();
-            }
-            Typing::Inferred | Typing::Strings | Typing::Declared(_) => {}
+            Typing::Strings => return Ok(false),
+            Typing::Inferred => (&[], &[]),
+            Typing::Declared([key, value]) | Typing::Table([key, value]) => (key, value),
+        };
+        for member in &mut self.members {
+            member.cell_type = CellType::Number;
         }
-        false
+        let member = |(name, cell_type): &(String, CellType)| {
+            Some(Member {
+                column: fields::position(name, &self.names)?,
+                name: quoted(name),
+                cell_type: cell_type.clone(),
+            })
+        };
+        // Of two fields that differ only in case, a column gets the one of its own spelling.
+        let mut declared: Vec<_> = value.iter().filter_map(member).collect();
+        declared.sort_by_key(|it| it.name == self.members[it.column].name);
+        let key_members: Option<Vec<_>> = key.iter().map(member).collect();
+        for member in declared {
+            let column = member.column;
+            self.members[column] = member;
+        }
+        let named = self.selection.key.as_deref();
+        let named = named.and_then(|it| fields::position(it, &self.names));
+        let is_meant =
+            |key: &Vec<Member>| named.is_none_or(|at| key.iter().any(|it| it.column == at));
+        self.key_members = key_members.filter(is_meant).unwrap_or_default();
+
+        if let Typing::Table(_) = typing {
+            self.check_table(value, !key.is_empty())?;
+        }
+        Ok(self
+            .members
+            .iter()
+            .any(|it| it.cell_type == CellType::Number))
+    }
+
+    /// Refuses a header whose rows would lose a value, or would fail the readers of a table.
+    fn check_table(&self, columns: &[(String, CellType)], has_key: bool) -> Result<(), InputError> {
+        let mut members = self.members.iter();
+        if let Some(other) = members.find(|it| it.cell_type == CellType::Number) {
+            let names: Vec<_> = columns.iter().map(|it| it.0.as_str()).collect();
+            let reason = format!("the table has no column '{}'", self.names[other.column]);
+            let fix = format!(
+                "give the file a header row with some of {}",
+                names.join(", ")
+            );
+            return Err(InputError::new(reason).fix(fix));
+        }
+        let is_missing = |(name, cell_type): &&(String, CellType)| {
+            matches!(cell_type, CellType::Sql(it) if !it.nullable)
+                && fields::position(name, &self.names).is_none()
+        };
+        if let Some((name, _)) = columns.iter().find(is_missing) {
+            let reason = format!("column '{name}' is NOT NULL, but the file does not have it");
+            return Err(InputError::new(reason));
+        } else if has_key && self.key_members.is_empty() {
+            let reason = "the key of a table is its primary key";
+            return Err(InputError::new(reason).fix("leave --key-field out"));
+        }
+        Ok(())
     }
 
     /// Makes each column text in which this row has something other than a number.

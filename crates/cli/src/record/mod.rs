@@ -1,10 +1,12 @@
 //! The text formats of records: JSON, CSV and patterns.
 
+mod cell_time;
 mod cells;
 mod csv;
 mod fields;
 mod json;
 mod pattern;
+mod table_columns;
 
 use std::fmt::Display;
 

@@ -188,8 +188,8 @@ impl Encoder {
     pub(crate) fn columns(&self) -> Option<[Vec<(String, CellType)>; 2]> {
         let form = |kind: &ValueKind| match kind {
             ValueKind::Any | ValueKind::Text => Some(Form::Text),
-            // Avro's times may be given as their underlying numbers.
-            ValueKind::Number | ValueKind::Time => Some(Form::Number),
+            ValueKind::Number => Some(Form::Number),
+            ValueKind::Time => Some(Form::Time),
             ValueKind::Boolean => Some(Form::Boolean),
             ValueKind::Nested => Some(Form::Nested),
             ValueKind::Symbol => None,
@@ -198,6 +198,11 @@ impl Encoder {
         Some(self.chosen.each_ref().map(|chosen| {
             let columns = chosen.iter().flat_map(|it| it.codec.columns());
             Vec::from_iter(columns.map(|it| {
+                let has = |kind| it.kinds.contains(&kind);
+                // The rows decide where the schema allows both.
+                if has(ValueKind::Any) || (has(ValueKind::Text) && has(ValueKind::Number)) {
+                    return (it.name, CellType::Number);
+                }
                 let cell_type = CellType::Declared {
                     forms: it.kinds.iter().filter_map(form).collect(),
                     is_nullable: it.is_nullable,

@@ -30,7 +30,8 @@ impl Outline {
             Column {
                 name: member.name.clone(),
                 kinds: kinds.collect(),
-                is_nullable,
+                // Protobuf takes null for a field that is not set.
+                is_nullable: is_nullable || (member.tag.is_some() && !member.is_required),
             }
         });
         columns.collect()

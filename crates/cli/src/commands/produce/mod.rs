@@ -171,7 +171,7 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
     let chain = args.transform.load(&session.client).await?;
     let transform = chain.map(Transform::new).transpose()?;
     if args.dry_run {
-        return dry_run(&mut session.out, input(&args, transform, encoder)).await;
+        return dry_run(&mut session.out, input(&args, transform, encoder, None)).await;
     }
 
     let Session {
@@ -202,13 +202,14 @@ pub(crate) async fn execute(session: &mut Session, args: ProduceArgs) -> Result<
         }
     }
 
+    let table = table_of(client, &args).await?;
     let interactive = args.value.is_none() && args.input.is_stdin() && input::is_interactive();
     if interactive {
         out.notice("Each line becomes a record; press Ctrl-D to finish.");
     }
     let quiet = interactive || args.value.is_some() || args.output.lists_records();
     let progress = Progress::start(out, "produced", quiet);
-    let mut input = input(&args, transform, encoder);
+    let mut input = input(&args, transform, encoder, table);
 
     let mut totals = Totals::default();
     let mut interrupt = Interrupt::listen()?;
@@ -301,7 +302,22 @@ fn options(args: &ProduceArgs) -> sender::Options {
     }
 }
 
-fn input(args: &ProduceArgs, transform: Option<Transform>, encoder: Option<Encoder>) -> Input {
+/// The columns of the table of `CREATE TABLE` into which CSV is loaded.
+async fn table_of(client: &client::Client, args: &ProduceArgs) -> Result<Option<Typing>, Failure> {
+    if !args.input.is_csv() {
+        return Ok(None);
+    }
+    let entries = client.table_entries(Some(&args.topic)).await?;
+    let own = entries.get(&args.topic);
+    Ok(own.and_then(|it| Typing::of_table(it.get(client::tables::DEFINITION)?)))
+}
+
+fn input(
+    args: &ProduceArgs,
+    transform: Option<Transform>,
+    encoder: Option<Encoder>,
+    table: Option<Typing>,
+) -> Input {
     let defaults = RecordDefaults {
         key: args.key.clone().map(String::into_bytes),
         headers: args.headers.clone(),
@@ -313,12 +329,14 @@ fn input(args: &ProduceArgs, transform: Option<Transform>, encoder: Option<Encod
             ..Draft::default()
         })),
         None => {
-            // The schemas describe what a transform returns, and not what it gets.
-            let columns = encoder.as_ref().filter(|_| transform.is_none());
-            let typing = match columns.and_then(Encoder::columns) {
-                Some([_, value]) if args.key.is_some() => Typing::Declared([Vec::new(), value]),
-                Some(columns) => Typing::Declared(columns),
-                None => Typing::Inferred,
+            let typing = match (table, encoder.as_ref().and_then(Encoder::columns)) {
+                // The topic gets what a transform returns, and not what that reads.
+                _ if transform.is_some() => Typing::Inferred,
+                (Some(table), _) => table,
+                (None, Some([_, value])) if args.key.is_some() => {
+                    Typing::Declared([Vec::new(), value])
+                }
+                (None, columns) => columns.map_or(Typing::Inferred, Typing::Declared),
             };
             let keeps_empty = args.tombstones || args.output == Report::Rpk;
             Input::read(args.input.clone().source(typing, keeps_empty), defaults)

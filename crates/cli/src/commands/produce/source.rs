@@ -150,6 +150,10 @@ impl InputArgs {
         }
     }
 
+    pub(super) fn is_csv(&self) -> bool {
+        self.csv
+    }
+
     pub(super) fn is_stdin(&self) -> bool {
         self.file.is_none()
     }

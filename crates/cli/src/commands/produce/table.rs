@@ -106,11 +106,22 @@ impl TableFormat {
             return Err(not_utf8(first.line, &cell.text));
         }
         let mut reader = if self.header {
-            RowReader::with_header(self.fields.clone(), first)?
+            // A declared column called `value` is no record's value.
+            let is_row = first.cells.iter().all(|cell| {
+                cell.is_blank()
+                    || self
+                        .typing
+                        .declares(String::from_utf8_lossy(&cell.text).trim())
+            });
+            let fields = FieldSelection {
+                whole: self.fields.whole || is_row,
+                ..self.fields.clone()
+            };
+            RowReader::with_header(fields, first)?
         } else {
             RowReader::without_header(self.fields.clone(), first)
         };
-        let needs_rows = reader.set_typing(&self.typing);
+        let needs_rows = reader.set_typing(&self.typing)?;
         Ok((reader, needs_rows))
     }
 

@@ -15,6 +15,8 @@ pub(super) struct Rows {
     options: Options,
     /// The line that is read next. In the binary format, each row counts as one.
     pub(super) line: u64,
+    /// How the first line has ended.
+    line_end: Option<&'static [u8]>,
 }
 
 impl Rows {
@@ -30,6 +32,7 @@ impl Rows {
             rest,
             options,
             line: 1,
+            line_end: None,
         };
         if rows.options.has_header && rows.options.kind != Kind::Binary {
             rows.next(usize::MAX)?;
@@ -55,14 +58,24 @@ impl Rows {
             if cells.len() <= width {
                 cells.push((written != self.options.null()).then_some(text));
             }
-            let end = self.rest.try_get_u8().unwrap_or(b'\n');
-            if end == b'\r' && self.rest.starts_with(b"\n") {
-                self.rest.advance(1);
+            let end: &[u8] = match self.rest[..] {
+                [] => return Ok(Some(cells)),
+                [b'\r', b'\n', ..] => b"\r\n",
+                [b'\r', ..] => b"\r",
+                [b'\n', ..] => b"\n",
+                _ => {
+                    self.rest.advance(1);
+                    continue;
+                }
+            };
+            if *self.line_end.get_or_insert(end) != end {
+                return Err(
+                    "the line ends differently than the first; quote or escape the line breaks in values",
+                );
             }
-            if matches!(end, b'\n' | b'\r') {
-                self.line += 1;
-                return Ok(Some(cells));
-            }
+            self.rest.advance(end.len());
+            self.line += 1;
+            return Ok(Some(cells));
         }
     }
 

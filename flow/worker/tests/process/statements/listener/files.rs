@@ -1,5 +1,6 @@
 //! Files go into tables with `\copy` and `thalweg produce --csv`. PostgreSQL gives the right rows.
 
+use crate::broker::thalweg;
 use crate::connectors::postgres::Postgres;
 use crate::harness::Process;
 use crate::serving::{psql, python};
@@ -12,6 +13,25 @@ const FILE: &str = "ID,zip,amount,paid,day,share\r
 003,\"\",+7.05,yes,1999-12-31,.5\r
 4,,,,,\r
 ";
+
+const FORMATS: [&str; 2] = ["", "WITH ('value.format' = 'json')"];
+
+fn produce(cluster: &Cluster, table: &str, file: &str) -> Process {
+    cluster.workspace.write("file", file);
+    let arguments = [
+        "-b",
+        &cluster.broker.address,
+        "produce",
+        table,
+        "--csv",
+        "--file",
+    ];
+    Process::spawn(
+        thalweg()
+            .args(arguments)
+            .arg(cluster.workspace.path("file")),
+    )
+}
 
 fn copy(cluster: &Cluster, url: &str, target: &str, options: &str, file: &str) -> Process {
     cluster.workspace.write("file", file);
@@ -44,19 +64,74 @@ fn a_file_gives_the_rows_that_postgres_gives() {
     });
     assert_eq!(results[0], results[1]);
 
-    cluster
-        .psql(&format!("CREATE TABLE produced {COLUMNS}"))
-        .succeeds();
-    cluster.workspace.write("file", format!("\u{feff}{FILE}"));
-    let path = cluster.workspace.path("file");
-    for _ in 0..2 {
-        let command = format!("produce produced --csv --file {}", path.display());
-        cluster.broker.admin(&command);
+    for format in FORMATS {
+        let create = format!("CREATE TABLE produced {COLUMNS} {format}");
+        cluster.psql(&create).succeeds();
+        for _ in 0..2 {
+            produce(&cluster, "produced", &format!("\u{feff}{FILE}")).succeeds();
+        }
+        assert_eq!(cluster.psql(&query("produced")).succeeds(), results[1].0);
+        let insert = cluster.psql("INSERT INTO produced (id) VALUES (3)");
+        insert.fails_with("duplicate key");
+        cluster.psql("DROP TABLE produced").succeeds();
     }
-    assert_eq!(cluster.psql(&query("produced")).succeeds(), results[1].0);
+}
+
+#[test]
+fn produce_stores_what_postgres_stores_or_nothing() {
+    let (cluster, postgres) = (Cluster::start(""), Postgres::start("SELECT 1"));
+    let create = "CREATE TABLE t (key CHAR(4), value SMALLINT, code VARCHAR(3), y BYTEA, d DATE, clock TIME(0),
+        wall TIMESTAMP(0), instant TIMESTAMPTZ, n NUMERIC(4, 2), PRIMARY KEY (value, key))";
+    let file = "key,value,code,y,d,clock,wall,instant,n
+B7,-32768,abc  ,\\x00ff41,2024-02-29,9:05,2024-01-05,2024-01-05 00:10:00.25+05:30,-1.5e1
+é,1,,,,,,,
+x,2,\"\",\\x,0001-01-01,23:59:59,2024-01-05T10:00:00,2024-01-05 10:00:00+00,99.990
+";
+    let (url, query) = (
+        postgres.url("postgres"),
+        "SELECT *, code IS NULL FROM t ORDER BY value",
+    );
+    psql(&url, create).succeeds();
+    copy(&cluster, &url, "t", "csv header", file).succeeds();
+    let expected = psql(&format!("{url}?options=-c%20timezone%3DUTC"), query).succeeds();
+
+    for format in FORMATS {
+        cluster.psql(&format!("{create} {format}")).succeeds();
+        produce(&cluster, "t", file).succeeds();
+        produce(&cluster, "t", "value,key\n1,é  \n").succeeds();
+        for (column, cell) in [
+            ("code", "abcd"),
+            ("y", "AP9B"),
+            ("d", "20240229"),
+            ("d", "2023-02-29"),
+            ("clock", "100000"),
+            ("wall", "2024-01-05 10:00:00.6"),
+            ("wall", "2024-01-05 10:00:00+01"),
+            ("instant", "1704448800"),
+            ("n", "100"),
+            ("n", "1.005"),
+        ] {
+            let file = format!("key,value,{column}\na,7,{cell}\n");
+            produce(&cluster, "t", &file).fails_with(&format!("line 2: column '{column}'"));
+        }
+        for (file, message) in [
+            ("key,value\na,40000\n", "does not fit SMALLINT"),
+            ("key,value\na,\n", "NOT NULL"),
+            ("value,code\n1,a\n", "column 'key' is NOT NULL"),
+        ] {
+            produce(&cluster, "t", file).fails_with(message);
+        }
+        assert_eq!(cluster.psql(query).succeeds(), expected, "{format}");
+        cluster.psql("DROP TABLE t").succeeds();
+    }
     cluster
-        .psql("INSERT INTO produced (id) VALUES (3)")
-        .fails_with("duplicate key");
+        .psql("CREATE TABLE t (\"Order ID\" INT, n NUMERIC(4, 2))")
+        .succeeds();
+    produce(&cluster, "t", "order id,m\n1,2\n").fails_with("the table has no column 'm'");
+    let file = "Order ID,n\n1,1.005\n";
+    produce(&cluster, "t", file).fails_with("\\copy");
+    copy(&cluster, &cluster.postgres, "t", "csv header", file).succeeds();
+    assert_eq!(cluster.psql("SELECT * FROM t").succeeds(), "1|1.01\n");
 }
 
 #[test]
@@ -77,6 +152,7 @@ fn a_copy_writes_all_its_rows_or_none() {
         load(table, &format!("-1,{}", "x".repeat(31))).fails_with("too long");
     }
     load("keyed", &rows[rows.find("\n100,").unwrap() + 1..]).fails_with("duplicate key");
+    load("plain", "1,a\n2,b\r3,c\n").fails_with("line 2: the line ends differently");
     load("plain", "1;a\n").fails_with("line 1: missing data for column `s`");
     load("plain", "1,a\n2,b,c\n").fails_with("line 2: extra data");
     load("plain", "1,a\n2,\"b\n3,c\n").fails_with("line 2: a quote is not closed");
