@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use flow_connector_api::{Error, Result};
 use iceberg::spec::{
-    FormatVersion, MAIN_BRANCH, ManifestListWriter, Snapshot, SnapshotReference, SnapshotRetention,
-    TableMetadata,
+    FormatVersion, MAIN_BRANCH, ManifestListWriter, Schema, Snapshot, SnapshotReference,
+    SnapshotRetention, TableMetadata, TableMetadataBuilder,
 };
 use iceberg::{TableRequirement, TableUpdate};
 use serde::Deserialize;
@@ -253,7 +253,10 @@ impl Committer {
             seen_in: (self.progress.as_ref().filter(|_| draft.is_empty()))
                 .and_then(|it| it.versions().last()),
         };
-        let snapshot = self.write_snapshot(applied, &progress).await?;
+        let schema = draft.schema.as_ref().unwrap_or(metadata.current_schema());
+        let snapshot = self
+            .write_snapshot(applied, &progress, schema.schema_id())
+            .await?;
         if now_ms() - draft.started_ms > DRAFT_AGE_MS_MAX {
             return Err(Error::Unavailable(
                 "a commit has taken more than a day".to_owned(),
@@ -270,7 +273,10 @@ impl Committer {
             r#ref: MAIN_BRANCH.to_owned(),
             snapshot_id: snapshot.parent_snapshot_id(),
         };
-        let updates = vec![
+        let change = draft.schema.as_ref().map(|it| self.schema_change(it));
+        let (mut requirements, mut updates) = change.unwrap_or_default();
+        requirements.push(on_parent);
+        updates.extend([
             TableUpdate::AddSnapshot { snapshot },
             TableUpdate::SetSnapshotRef {
                 ref_name: MAIN_BRANCH.to_owned(),
@@ -279,9 +285,9 @@ impl Committer {
             TableUpdate::SetProperties {
                 updates: properties,
             },
-        ];
+        ]);
 
-        let is_committed = match self.update(vec![on_parent], updates, attempts).await {
+        let is_committed = match self.update(requirements, updates, attempts).await {
             Err(Error::Failed(cause)) => {
                 // A commit to another branch can take the sequence number. Catalogs then call the
                 // request invalid.
@@ -305,7 +311,37 @@ impl Committer {
         Ok(is_committed)
     }
 
-    async fn write_snapshot(&self, mut applied: Applied, progress: &Progress) -> Result<Snapshot> {
+    /// Returns what gives the table a new schema, unless another writer has changed the one that was last seen.
+    pub(crate) fn schema_change(
+        &self,
+        schema: &Schema,
+    ) -> (Vec<TableRequirement>, Vec<TableUpdate>) {
+        let metadata = &self.table.metadata;
+        let requirements = vec![
+            TableRequirement::CurrentSchemaIdMatch {
+                current_schema_id: metadata.current_schema_id(),
+            },
+            TableRequirement::LastAssignedFieldIdMatch {
+                last_assigned_field_id: metadata.last_column_id(),
+            },
+        ];
+        let updates = vec![
+            TableUpdate::AddSchema {
+                schema: schema.clone(),
+            },
+            TableUpdate::SetCurrentSchema {
+                schema_id: TableMetadataBuilder::LAST_ADDED,
+            },
+        ];
+        (requirements, updates)
+    }
+
+    async fn write_snapshot(
+        &self,
+        mut applied: Applied,
+        progress: &Progress,
+        schema_id: i32,
+    ) -> Result<Snapshot> {
         let metadata = &self.table.metadata;
         let (path, parent) = (
             FileNames::new(metadata).manifest_list(),
@@ -334,7 +370,7 @@ impl Committer {
             .with_timestamp_ms(progress.timestamp_ms)
             .with_manifest_list(path)
             .with_summary(applied.summary)
-            .with_schema_id(metadata.current_schema_id())
+            .with_schema_id(schema_id)
             .build())
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use flow_connector_api::Result;
 use iceberg::spec::{
-    DataContentType, DataFile, ManifestContentType, ManifestFile, Operation, Summary,
+    DataContentType, DataFile, ManifestContentType, ManifestFile, Operation, SchemaRef, Summary,
     UNASSIGNED_SEQUENCE_NUMBER,
 };
 use uuid::Uuid;
@@ -30,6 +30,8 @@ pub(crate) struct Draft {
     pub(crate) removed: HashSet<Arc<str>>,
     /// Table properties that are set with it.
     pub(crate) properties: HashMap<String, String>,
+    /// The schema that becomes the current one with it.
+    pub(crate) schema: Option<SchemaRef>,
     unlisted: HashMap<ManifestKind, Vec<DataFile>>,
     manifests: Vec<ManifestFile>,
     added: Counts,
@@ -54,6 +56,7 @@ impl Draft {
             is_rewrite: false,
             removed: HashSet::new(),
             properties: HashMap::new(),
+            schema: None,
             unlisted: HashMap::new(),
             manifests: Vec::new(),
             added: Counts::default(),

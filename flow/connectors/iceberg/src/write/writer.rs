@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use flow_connector_api::{Error, Result};
 use flow_model::{Field, Kind, Value};
-use iceberg::spec::{DataContentType, NestedFieldRef, Schema, SchemaRef, TableMetadataBuilder};
-use iceberg::{TableIdent, TableRequirement, TableUpdate};
+use iceberg::TableIdent;
+use iceberg::spec::{
+    DataContentType, NestedFieldRef, Schema, SchemaRef, TableMetadata, TableMetadataBuilder,
+};
 
 use super::partitioning::Partitioner;
 use super::spool::Spool;
@@ -387,8 +389,12 @@ impl TableWriter {
     pub async fn commit(&mut self, offsets: Offsets) -> Result<()> {
         self.committer.reload().await?;
         self.committer.check_offsets().await?;
-        self.commit_schema().await?;
-        let with_rows = self.write_rows().await?;
+        let with_rows = if self.is_truncated && self.has_new_schema() {
+            self.write_rows_with_schema().await?
+        } else {
+            self.commit_schema().await?;
+            self.write_rows().await?
+        };
 
         // Which rows are replaced depends on the parent, so each attempt finds them again.
         let mut attempts = Attempts::default();
@@ -421,6 +427,12 @@ impl TableWriter {
             }
         }
 
+        if let Some(schema) = with_rows.schema {
+            // If another writer has changed the schema since, the next check fails.
+            let metadata = &self.committer.table.metadata;
+            self.basis.schema_id = schema.schema_id();
+            self.basis.last_column_id = metadata.last_column_id();
+        }
         self.is_truncated = false;
         self.upserts.iter_mut().try_for_each(Upserts::on_committed)
     }
@@ -439,33 +451,10 @@ impl TableWriter {
     /// New field ids are committed before any file has them, so no other writer can take them.
     pub(super) async fn commit_schema(&mut self) -> Result<()> {
         self.check_basis()?;
-        let (
-            Basis {
-                schema_id,
-                last_column_id,
-                spec_id,
-            },
-            mut attempts,
-        ) = (self.basis, Attempts::default());
-        while self.committer.table.metadata.current_schema().as_struct() != self.schema.as_struct()
-        {
+        let (spec_id, mut attempts) = (self.basis.spec_id, Attempts::default());
+        while self.has_new_schema() {
             self.check_basis()?;
-            let requirements = vec![
-                TableRequirement::CurrentSchemaIdMatch {
-                    current_schema_id: schema_id,
-                },
-                TableRequirement::LastAssignedFieldIdMatch {
-                    last_assigned_field_id: last_column_id,
-                },
-            ];
-            let updates = vec![
-                TableUpdate::AddSchema {
-                    schema: Schema::clone(&self.schema),
-                },
-                TableUpdate::SetCurrentSchema {
-                    schema_id: TableMetadataBuilder::LAST_ADDED,
-                },
-            ];
+            let (requirements, updates) = self.committer.schema_change(&self.schema);
             self.committer
                 .update(requirements, updates, &mut attempts)
                 .await?;
@@ -475,6 +464,28 @@ impl TableWriter {
             ..Basis::of(&self.committer.table)
         };
         Ok(())
+    }
+
+    fn has_new_schema(&self) -> bool {
+        self.committer.table.metadata.current_schema().as_struct() != self.schema.as_struct()
+    }
+
+    /// For a commit that replaces all rows. If their schema came first, the old rows would have NULL in its new columns.
+    async fn write_rows_with_schema(&mut self) -> Result<Draft> {
+        self.check_basis()?;
+        let metadata = &mut self.committer.table.metadata;
+        let next = TableMetadataBuilder::new_from_metadata(TableMetadata::clone(metadata), None)
+            .add_current_schema(Schema::clone(&self.schema))
+            .and_then(TableMetadataBuilder::build)
+            .map_err(|error| error.message().to_owned())?
+            .metadata;
+        let schema = Some(Arc::clone(next.current_schema()));
+        let stored = std::mem::replace(metadata, next.into());
+        let written = self.write_rows().await;
+        self.committer.table.metadata = stored;
+        let mut draft = written?;
+        draft.schema = schema;
+        Ok(draft)
     }
 
     async fn write_rows(&mut self) -> Result<Draft> {

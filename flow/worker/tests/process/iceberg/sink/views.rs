@@ -93,6 +93,32 @@ fn a_table_equals_its_view_through_a_replacement_and_a_wider_type() {
     shows(rig, "SELECT n FROM total_copy", &["5"]);
 }
 
+#[test]
+fn a_retyped_column_and_its_rows_come_in_one_commit() {
+    let shop = Shop::start();
+    let rig = &shop.rig;
+    sink_file(rig, catalog(rig), ["t", "revenue"], "", "format: avro");
+    rig.flow("deploy t.yaml").succeeds();
+    shows(rig, "SELECT shop FROM t", &["north", "south"]);
+    shop.sql("CREATE OR REPLACE MATERIALIZED VIEW revenue AS SELECT upper(shop) AS shop, min(shop) AS cents FROM sales GROUP BY 1");
+    shows(rig, "SELECT shop FROM t", &["NORTH", "SOUTH"]);
+    shop.change();
+    shows(rig, "SELECT cents FROM t", &["north", "west"]);
+
+    for file in std::fs::read_dir(rig.workspace.path("lake/db/t/metadata")).unwrap() {
+        let path = file.unwrap().path();
+        if path.to_string_lossy().ends_with(".metadata.json") {
+            let table: serde_json::Value =
+                serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+            let snapshots = table["snapshots"].as_array().into_iter().flatten();
+            for current in snapshots.filter(|it| it["snapshot-id"] == table["current-snapshot-id"])
+            {
+                assert_eq!(current["schema-id"], table["current-schema-id"], "{path:?}");
+            }
+        }
+    }
+}
+
 /// The tables of a catalog.
 struct Lake(Scripts);
 
