@@ -65,11 +65,24 @@ fn opening(word: &str) -> Option<usize> {
     Some(signs.find(|(at, sign)| *sign != "(" || !is_call(*at))?.0)
 }
 
+/// Cuts off what follows `function f:` or `service 's':`. A user's code can throw any text, so only the worker's
+/// own words about its limits stay.
+fn omit_thrown_text(line: &str) -> String {
+    let words = Vec::from_iter(line.split(' '));
+    let is_owner = |it: &[&str]| ["function", "service"].contains(&it[0]) && it[1].ends_with(':');
+    match words.windows(2).position(is_owner) {
+        Some(at) if !line.ends_with("sets this limit") => {
+            format!("{} {OMISSION}", words[..at + 2].join(" "))
+        }
+        _ => line.to_owned(),
+    }
+}
+
 /// A value can have quotes of its own, so all from the first opening character to the last closing one goes.
 fn omit_values(cause: &str) -> String {
     // Parsers show their input on further lines.
-    let (mut words, mut rest, mut previous) =
-        (Vec::new(), cause.lines().next().unwrap_or_default(), "");
+    let line = omit_thrown_text(cause.lines().next().unwrap_or_default());
+    let (mut words, mut rest, mut previous) = (Vec::new(), line.as_str(), "");
     while !rest.is_empty() {
         let (word, later) = rest.split_once(' ').unwrap_or((rest, ""));
         let is_name = NAMING.contains(&previous)
@@ -123,6 +136,12 @@ mod tests {
             (
                 "violates constraint \"k\": Key (name)=(Ann Lee) exists",
                 "violates constraint \"k\": Key … exists",
+            ),
+            ("function f: no such user Ann Lee", "function f: …"),
+            ("map `m` of service 's': Ann Lee", "map `m` of service …: …"),
+            (
+                "function f: too slow; --x sets this limit",
+                "function f: too slow; --x sets this limit",
             ),
             ("cannot parse 'Ann \u{2064} Lee", "cannot parse …"),
             (

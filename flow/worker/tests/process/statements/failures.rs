@@ -161,3 +161,31 @@ fn a_status_names_the_record_and_quotes_none_of_its_values() {
     }
     assert!(cluster.worker.stderr().contains("Ann 4111111111111111"));
 }
+
+#[test]
+fn a_status_lacks_the_text_that_a_function_throws() {
+    let cluster = Cluster::start("");
+    cluster.broker.produce("users", &[r#"{"name":"Ann Lee"}"#]);
+    cluster.workspace.write(
+        "checked.sql",
+        "CREATE FUNCTION known(name STRING) RETURNS STRING LANGUAGE JAVASCRIPT AS $$
+            function known(name) { throw new Error('unknown user ' + name); }
+        $$;
+        CREATE TABLE checked AS SELECT known(name) AS name FROM users",
+    );
+    cluster.flow("deploy checked.sql").succeeds();
+    wait_until("the job has an error", || {
+        let text = cluster.flow("describe checked").succeeds();
+        text.contains("offset 0") && text.contains("function known: …")
+    });
+    assert!(
+        !cluster
+            .broker
+            .values("_flow-status")
+            .concat()
+            .contains("Ann")
+    );
+    wait_until("the worker has logged the cause", || {
+        cluster.worker.stderr().contains("unknown user Ann Lee")
+    });
+}
