@@ -1,4 +1,4 @@
-//! Finds the inputs of a job that their own jobs have computed again, in new topics.
+//! Finds the inputs of a job that their own jobs have computed or captured again, in new topics.
 
 use std::sync::Arc;
 
@@ -39,7 +39,9 @@ pub(super) async fn start_anew(lineage: &mut Lineage, client: &Arc<Client>) -> R
             .flatten()
             .filter(|it| !it.is_standalone)
             .map(|it| &it.published);
-        if results.any(|it| it.topic() == Some(&name) && it.own_topic_id.as_ref() == Some(&id)) {
+        if results.any(|it| it.topic() == Some(&name) && it.own_topic_id.as_ref() == Some(&id))
+            || catalog::stored::captured(client, &name).await?.is_some()
+        {
             origins.clear();
             has_any = true;
         }

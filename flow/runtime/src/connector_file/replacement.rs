@@ -133,7 +133,9 @@ impl Repair<'_, '_> {
         }
         let noted_rows = holding.note.map_or(0, |it| it.rows);
         if !table.has_key && (old.is_none() || !holding.has_rows) {
+            // A new search sink writes each document again, and counts it then.
             let rows = (holding.has_rows
+                && form == TableRows::Events
                 && holding.note.is_some_and(|it| it.is_of(&context.topic_id)))
             .then_some(noted_rows);
             self.runtime
@@ -155,13 +157,7 @@ impl Repair<'_, '_> {
             None => match holding.note {
                 Some(note) if !note.is_of(&context.topic_id) => true,
                 // Only the earlier sink had the keys of the rows whose tombstones are gone.
-                Some(_)
-                    if table.has_key
-                        && !new.is_shared
-                        && (form == TableRows::Documents || !table.is_captured) =>
-                {
-                    self.lacks_only_tombstones(reader).await?
-                }
+                Some(_) if table.has_key => self.lacks_only_tombstones(reader).await?,
                 Some(_) | None => false,
             },
         };
@@ -280,8 +276,14 @@ impl Repair<'_, '_> {
                 && (!it.is_captured || self.runtime.positions.contains_key(KEYS_UNTIL))
         };
         let stays = |cause: &str| {
+            let rows = match holding.note {
+                Some(note) if old.is_none() && note.is_of(&context.topic_id) => {
+                    "may have rows whose tombstones have expired in topic"
+                }
+                _ => "has rows of an earlier table",
+            };
             context.gap(format_args!(
-                "the destination has rows of an earlier table '{}', {cause}; empty it or choose another, and start the sink again",
+                "the destination {rows} '{}', {cause}; empty it or choose another, and start the sink again",
                 context.topic
             ))
         };

@@ -141,7 +141,7 @@ pub(crate) fn cross(shop: &Shop, target: &dyn Target) {
     shop.rig.broker.delete("sales");
     shop.server.sql("DELETE FROM sales WHERE id = 1");
     shop.capture();
-    shows(target, TABLES[0], "2|north 4|west");
+    all_show(["2|north 4|west", "north|2", ""]);
 }
 
 /// A database, with the address of a sink and a function that runs statements.
@@ -359,12 +359,19 @@ fn a_new_sink_deletes_the_rows_whose_tombstones_have_expired() {
     let (copy, url) = second_database(&shop);
     copy.sql("CREATE TABLE revenue (shop text PRIMARY KEY, cents numeric)");
     let target = Database(url, |it: &str| copy.sql(it));
-    target.deploy(&shop, "revenue");
-    copy.shows("SELECT count(*) FROM revenue", "2");
-    shop.rig.flow("delete copy-revenue --yes").succeeds();
-
+    copy.sql("CREATE TABLE sales (id int PRIMARY KEY, shop text, cents numeric)");
     let broker = &shop.rig.broker;
-    broker.admin("topic alter revenue --set segment.ms=100 --set min.cleanable.dirty.ratio=0 --set delete.retention.ms=1 --set min.compaction.lag.ms=0");
+    for (table, count) in [("revenue", "2"), ("sales", "3")] {
+        target.deploy(&shop, table);
+        copy.shows(&format!("SELECT count(*) FROM {table}"), count);
+        shop.rig
+            .flow(&format!("delete copy-{table} --yes"))
+            .succeeds();
+    }
+    let expire = |topic: &str| {
+        broker.admin(&format!("topic alter {topic} --yes --set segment.ms=100 --set min.cleanable.dirty.ratio=0 --set delete.retention.ms=1 --set min.compaction.lag.ms=0"))
+    };
+    expire("revenue");
     shop.server.sql("DELETE FROM sales WHERE shop = 'south'");
     wait_until("the tombstone has expired", || {
         shop.server.sql("UPDATE sales SET cents = cents + 1");
@@ -375,6 +382,19 @@ fn a_new_sink_deletes_the_rows_whose_tombstones_have_expired() {
     });
     target.deploy(&shop, "revenue");
     copy.shows("SELECT shop FROM revenue", "north");
+
+    // A sink never empties the destination of a captured table.
+    expire("sales");
+    wait_until("the tombstone of the sale has expired", || {
+        shop.server.sql("UPDATE sales SET cents = cents + 1");
+        let keys = broker.read("sales", |it| crate::broker::text(it.key));
+        !keys.concat().contains(r#""id":3"#)
+    });
+    target.deploy(&shop, "sales");
+    describes(&shop, "copy-sales", "whose tombstones have expired");
+    copy.sql("DELETE FROM sales");
+    shop.rig.flow("resume copy-sales").succeeds();
+    copy.shows("SELECT id FROM sales ORDER BY 1", "1\n2");
 }
 
 #[test]
