@@ -5,12 +5,13 @@ use std::sync::Arc;
 use flow_kafka::table as kafka;
 use flow_plan::Table;
 use flow_state::cluster::{Cluster, ClusterConfig};
+use flow_state::names::job_name;
 use flow_state::{Error, Result};
 use thalweg_client::{Client, NewTopic, OffsetAt, Topic};
 
 use crate::catalog::created::CreatedTopic;
 use crate::catalog::records::Records;
-use crate::catalog::stored::{TableStates, announce_topic};
+use crate::catalog::stored::{TableStates, announce_topic, announce_unfilled};
 use crate::job::Job;
 use crate::retention::{self, own_configs};
 use crate::state::changelog;
@@ -235,6 +236,7 @@ pub(crate) async fn renew(
     let own = sinks.filter(|it| kafka::owns_topic(it)).collect();
     for result in EarlierResult::among(client, job, own).await? {
         let id = result.clear(client, cluster).await?;
+        announce_unfilled(client, &result.topic, &job.name).await;
         // If the rows are never committed, the next attempt must still take the topic for its own.
         if let Some(mut pending) = PendingReset::read(client, &job.name).await? {
             let earlier = pending.tables.values_mut();
@@ -245,6 +247,36 @@ pub(crate) async fn renew(
         }
     }
     open(home, cluster, job, tables, false).await
+}
+
+/// Returns the job that is about to renew the topic of a table, or has not filled it yet.
+pub async fn renewing_job(client: &Arc<Client>, table: &str) -> Result<Option<String>> {
+    for topic in client.all_topics().await? {
+        let Some(changelog) = topic
+            .name
+            .strip_suffix("-reset")
+            .map(|it| format!("{it}-changelog"))
+        else {
+            continue;
+        };
+        let Some(job) = job_name(&changelog) else {
+            continue;
+        };
+        let pending = match PendingReset::read(client, job).await {
+            // It has just ended, or these credentials may not read it.
+            Err(Error::Failed(_) | Error::Denied(_)) => None,
+            pending => pending?,
+        };
+        if let Some(PendingReset { manifest, tables }) = pending
+            && manifest.lineage.is_some_and(|it| it.refills)
+            && tables
+                .iter()
+                .any(|(name, it)| name == table || it.topic() == Some(table))
+        {
+            return Ok(Some(job.to_owned()));
+        }
+    }
+    Ok(None)
 }
 
 /// A job runs without the right to record its topic.

@@ -278,7 +278,14 @@ impl LiveCatalog {
         let schemas = self.rights.as_deref().map(Rights::schemas);
         let infer = || TopicDefinition::infer(name, &sample, &self.cluster, schemas.as_ref());
         let definition = tokio::task::block_in_place(infer)?;
-        if let Some(why) = definition.ambiguity.filter(|_| schema.is_none()) {
+        let may_lack_updates = schema == Some(TYPED_SCHEMA)
+            && super::lock(&sample).is_filtered
+            && (definition.typed.iter())
+                .any(|it| it.options.get(flow_sql::ROW_PER_RECORD).is_none());
+        if let Some(why) = definition
+            .ambiguity
+            .filter(|_| schema.is_none() || may_lack_updates)
+        {
             return Err(why.into());
         } else if let Some(why) = definition.unwritable.filter(|_| access == Access::Write) {
             return Err(format!("declare a table to insert into this topic: {why}").into());

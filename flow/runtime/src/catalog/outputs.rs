@@ -129,6 +129,7 @@ impl Outputs {
                 writer,
                 run,
                 is_stand_in: false,
+                is_unfilled: false,
                 activity: Activity::Running,
                 at_ms: clock::now_ms(),
                 caveats,

@@ -203,6 +203,9 @@ pub struct State {
     /// Whether a worker has stored it for a job that has stored none. It then only names that job.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_stand_in: bool,
+    /// Whether the topic has just replaced another, and lacks the rows that the job has computed for it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unfilled: bool,
     /// What the job is doing.
     pub activity: Activity,
     /// When it was stored.
@@ -260,7 +263,7 @@ pub struct TableStates {
     /// Whether they have said that its topic is compacted.
     is_compacted: bool,
     /// Whether its topic is a broker's view that can show one record of a key and leave out a later one.
-    pub(super) is_filtered: bool,
+    pub is_filtered: bool,
 }
 
 impl TableStates {
@@ -324,7 +327,20 @@ pub(crate) async fn source_types(
 /// Keeps the new topic of a job's table from passing for an empty table. During an outage of the
 /// controller, the job stores its state later.
 pub(crate) async fn announce_topic(client: &Client, topic: &str, job: &str) {
-    let state = [entry(STATE, Some(&State::starting(job)))];
+    announce(client, topic, &State::starting(job)).await;
+}
+
+/// As [`announce_topic`], for a topic whose readers have to wait for its rows.
+pub(crate) async fn announce_unfilled(client: &Client, topic: &str, job: &str) {
+    let state = State {
+        is_unfilled: true,
+        ..State::starting(job)
+    };
+    announce(client, topic, &state).await;
+}
+
+async fn announce(client: &Client, topic: &str, state: &State) {
+    let state = [entry(STATE, Some(state))];
     let _ = client
         .set_table_entries(&[(topic.to_owned(), state.into())].into())
         .await;

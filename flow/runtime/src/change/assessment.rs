@@ -183,6 +183,15 @@ impl Change {
             || self.flags.rewind.is_some()
     }
 
+    /// Whether the new version lacks a destination of the stored one.
+    pub(crate) fn removes_sink(&self) -> bool {
+        self.matching.as_ref().is_some_and(|matching| {
+            let is_kept = |id: &String| matching.sinks.iter().any(|it| it.destination.id == *id);
+            let mut stored = self.stored_lineage().sinks.iter();
+            stored.any(|(id, it)| !it.is_retired && !is_kept(id))
+        })
+    }
+
     /// Returns the sources that only one version can read at a time.
     pub(crate) fn exclusive_sources(&self) -> Vec<usize> {
         let Matching { plan, sources, .. } = self.matched();

@@ -10,7 +10,7 @@ pub(crate) mod contents;
 mod doubts;
 mod identities;
 mod input;
-pub(crate) mod outboxes;
+pub mod outboxes;
 mod outdated;
 pub(crate) mod plan;
 pub(crate) mod repair;

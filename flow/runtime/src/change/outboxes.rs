@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use flow_kafka::reconcile::WholeTopic;
 use flow_state::names::outbox_prefix;
 use flow_state::{Result, clock};
 use thalweg_client::{Client, FetchError, Fetcher, FetcherConfig, TopicPartition};
@@ -12,6 +13,32 @@ use crate::job::Control;
 /// Iceberg tables are committed every minute by default.
 pub(crate) const OUTBOX_TIMEOUT: Duration = Duration::from_secs(180);
 
+/// Returns the topics in which the rows of a job wait for their Iceberg tables.
+pub async fn outboxes(client: &Client, job: &str) -> Result<Vec<String>> {
+    let (topics, prefix) = (client.all_topics().await?, outbox_prefix(job));
+    let names = topics.iter().map(|it| it.name.to_string());
+    Ok(names
+        .filter(|it| it.strip_prefix(&prefix).is_some_and(|id| !id.contains('-')))
+        .collect())
+}
+
+/// Fails if a stopped job has committed rows which its Iceberg table lacks. `refused` says what it then was not.
+pub async fn check_outboxes(client: &Arc<Client>, job: &str, refused: &str) -> Result<()> {
+    for topic in outboxes(client, job).await? {
+        let mut rows = WholeTopic::open(client, &topic, false).await?;
+        while let Some(responses) = rows.read().await? {
+            if responses.iter().any(|it| !it.records.is_empty()) {
+                return Err(format!(
+                    "job '{job}' is stopped but was not {refused}, because rows that it has committed wait for their Iceberg table; \
+                     let it run with its previous script until the catalog has taken them, or give them up by deleting topic '{topic}'"
+                )
+                .into());
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Waits until the job's Iceberg tables have the rows that it has committed so far.
 pub(crate) async fn await_outboxes(
     client: &Arc<Client>,
@@ -19,17 +46,14 @@ pub(crate) async fn await_outboxes(
     timeout: Duration,
     control: &Control,
 ) -> Result<()> {
-    let (topics, started) = (client.all_topics().await?, clock::now());
-    for topic in topics
-        .iter()
-        .filter(|it| it.name.starts_with(&outbox_prefix(job)))
-    {
+    let started = clock::now();
+    for topic in outboxes(client, job).await? {
         let end = client
-            .bounds(&topic.name, &[0])
+            .bounds(&topic, &[0])
             .await?
             .get(&0)
             .map_or(0, |it| it.end);
-        while has_rows_before(client, &topic.name, end).await? {
+        while has_rows_before(client, &topic, end).await? {
             control.check_stop()?;
             if started.elapsed() > timeout {
                 return Err(format!("rows of job '{job}' wait for their Iceberg table; a clean stop of the job commits them").into());

@@ -155,6 +155,11 @@ impl Reset {
         self.remainder.refills
     }
 
+    /// Whether a topic loses its rows before the new ones are computed.
+    pub fn empties_first(&self) -> bool {
+        !self.refills() && self.results.iter().any(EarlierResult::exists)
+    }
+
     /// Returns the manifest that it leaves.
     pub(crate) fn manifest(&self) -> Manifest {
         let mut manifest = Manifest::empty();

@@ -10,6 +10,7 @@ use flow_state::{Error, LocalStore, Result};
 
 use super::draft::Setting;
 use crate::change::Change;
+use crate::change::outboxes::check_outboxes;
 use crate::job::Phase;
 use crate::state::changelog::{self, Changelog};
 use crate::state::groups::ForeignGroups;
@@ -99,6 +100,9 @@ impl Claimant {
             return Err(Error::Interrupted(
                 "its previous runner has just stored another manifest".to_owned(),
             ));
+        }
+        if change.removes_sink() {
+            check_outboxes(&home.client, &job.name, "changed").await?;
         }
         let updating = job
             .plan

@@ -13,7 +13,7 @@ use flow_connect::tables::{open_sink, source_checkpoints, source_owners};
 use flow_connector_api::table::{Context, Sink};
 use flow_kafka::client::Position as SourcePosition;
 use flow_kafka::table::history::History;
-use flow_kafka::table::{ON_GAP, is_kafka, owns_topic};
+use flow_kafka::table::{ON_GAP, Trial, is_kafka, owns_topic};
 use flow_model::Changelog;
 use flow_plan::digest;
 use flow_state::cluster::Cluster;
@@ -176,6 +176,25 @@ impl<'a> Draft<'a> {
                     has_rows(sink, context, control).map_err(in_table)?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Finds a row that the job's own topics would refuse, while they still have the old ones.
+    pub(super) fn try_rows(&self, change: &Change) -> Result<()> {
+        let context = Context {
+            home: Some(self.setting.home.clone()),
+            generation: None,
+            ..self.setting.context.clone()
+        };
+        let sinks = change.matched().plan.sinks.iter().map(|it| &it.table);
+        for (at, table) in sinks.enumerate().filter(|it| owns_topic(it.1)) {
+            let mut trial = Trial::open(table, &context)?;
+            Spool::open(&self.store, at)?
+                .read(&self.store, table.columns.len(), &mut |row| {
+                    trial.check(row)
+                })
+                .map_err(|error| error.in_table(&table.name))?;
         }
         Ok(())
     }

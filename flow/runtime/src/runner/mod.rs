@@ -730,8 +730,9 @@ impl Runner {
             control,
             memory,
         };
-        Draft::open(setting, &change, &self.claimant.directory)?
-            .replay(&change, Default::default())?;
+        let mut draft = Draft::open(setting, &change, &self.claimant.directory)?;
+        draft.replay(&change, Default::default())?;
+        draft.try_rows(&change)?;
         match self.predecessor.take().and_then(|mut it| it.stop()) {
             Some(Err(Error::Fenced)) => Err(Error::Fenced),
             _ => Ok(()),
@@ -758,7 +759,6 @@ impl Runner {
             let refills = change.stored_lineage().refills;
             self.upgrade(change, home, context, memory).run(&tables)?;
             if refills {
-                runtime.block_on(PendingReset::remove(&home.client, &self.job.name))?;
                 tables = runtime.block_on(self.open_tables(home, true))?;
             }
             self.job.previous = None;
@@ -786,6 +786,11 @@ impl Runner {
             runtime.block_on(self.claimant.claim(setting, &change, &tables, None))?;
         let (run, outputs) = (self.claimant.token, &control.outputs);
         runtime.block_on(announcer::open(job, run, home, &tables, results, outputs))?;
+        if !self.is_predecessor && change.has_stored() && tables.values().any(|it| it.owns_topic())
+        {
+            // Queries wait for this, and the new topic now has its rows and its definition.
+            runtime.block_on(PendingReset::remove(&home.client, &job.name))?;
+        }
         let action = if change.has_stored() {
             "resumes from"
         } else {

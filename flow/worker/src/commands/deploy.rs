@@ -165,7 +165,7 @@ pub(super) async fn delete(
         &format!("job '{name}' and its state were not deleted"),
     )?;
     if !keep_state && !is_deployed {
-        leftovers::check_outboxes(registry, name).await?;
+        flow_runtime::change::outboxes::check_outboxes(&registry.client, name, "deleted").await?;
     }
     let leftover = match jobs.get::<Deployment>(name) {
         Ok(Some(deployment)) if keep_state => deployment.script.leftover(name),

@@ -105,6 +105,7 @@ async fn run_until(
         let client = home.connect().await?.client;
         let reset = Reset::new(&job, &client, &environment.cluster).await?;
         reset.plan.check()?;
+        flow_runtime::change::outboxes::check_outboxes(&client, &job.name, "reset").await?;
         for step in reset.plan.steps.iter().filter(|it| it.action == "clear") {
             tracing::info!("clearing {}", step.subject);
         }

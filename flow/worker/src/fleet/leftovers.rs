@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use flow_kafka::reconcile::WholeTopic;
-use flow_state::names::{outbox_prefix, status_topic};
+use flow_runtime::change::outboxes::{check_outboxes, outboxes};
+use flow_state::names::status_topic;
 use flow_state::{Error, Result};
 
 use super::registry::{Deployment, Registry, Report};
@@ -17,32 +17,6 @@ async fn is_reported(registry: &Registry, job: &str) -> Result<bool> {
     Ok(report.is_ok_and(|it| it.is_some_and(|it| it.is_recent())))
 }
 
-/// Returns the topics in which the rows of a job wait for their Iceberg tables.
-async fn outboxes(registry: &Registry, job: &str) -> Result<Vec<String>> {
-    let (topics, prefix) = (registry.client.all_topics().await?, outbox_prefix(job));
-    let names = topics.iter().map(|it| it.name.to_string());
-    Ok(names
-        .filter(|it| it.strip_prefix(&prefix).is_some_and(|id| !id.contains('-')))
-        .collect())
-}
-
-/// Refuses to delete a stopped job that has committed rows which its Iceberg table lacks.
-pub(crate) async fn check_outboxes(registry: &Registry, job: &str) -> Result<()> {
-    for topic in outboxes(registry, job).await? {
-        let mut rows = WholeTopic::open(&registry.client, &topic, false).await?;
-        while let Some(responses) = rows.read().await? {
-            if responses.iter().any(|it| !it.records.is_empty()) {
-                return Err(format!(
-                    "job '{job}' is stopped but was not deleted, because rows that it has committed wait for their Iceberg table; \
-                     let it run until the catalog has taken them, or give them up by deleting topic '{topic}'"
-                )
-                .into());
-            }
-        }
-    }
-    Ok(())
-}
-
 /// Stops a job, and removes its leftover. If that fails, returns a warning that says how to do it.
 pub(crate) async fn remove(
     registry: &mut Registry,
@@ -50,17 +24,17 @@ pub(crate) async fn remove(
     deployment: Deployment,
 ) -> Result<Option<String>> {
     let script = deployment.script.clone();
-    let has_outbox = !outboxes(registry, name).await?.is_empty();
+    let has_outbox = !outboxes(&registry.client, name).await?.is_empty();
     let Some(leftover) = script.leftover(name) else {
         if has_outbox {
             registry.stop(name, deployment).await?;
-            check_outboxes(registry, name).await?;
+            check_outboxes(&registry.client, name, "deleted").await?;
         }
         return Ok(None);
     };
     let had_worker = deployment.is_paused || is_reported(registry, name).await?;
     registry.stop(name, deployment).await?;
-    check_outboxes(registry, name).await?;
+    check_outboxes(&registry.client, name, "deleted").await?;
     // A job can create its slot before its first report, for which `stop` has waited.
     let has_worker = had_worker || is_reported(registry, name).await?;
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use flow_runtime::change::outboxes::check_outboxes;
 use flow_runtime::change::{ChangeFlags, ChangePlan, Reset, ResetRecord, plan_change};
 use flow_runtime::job::Job;
 use flow_runtime::result_topics;
@@ -29,6 +30,8 @@ pub(crate) struct Proposal {
     pub(crate) exists: bool,
     /// Whether there is nothing to store.
     pub(crate) is_unchanged: bool,
+    /// Whether the job starts over, and cannot compute its new rows before the old ones go.
+    pub(crate) empties_first: bool,
     pub(crate) dependents: Dependents,
     name: String,
     result_topics: Vec<String>,
@@ -130,6 +133,7 @@ impl Proposal {
             // A flag may be what a job that has failed is waiting for.
             is_unchanged: is_unchanged && *flags == ChangeFlags::default(),
             exists: deployed.is_some(),
+            empties_first: false,
             name: name.clone(),
             result_topics: result_topics::names(&job),
             dependents,
@@ -151,7 +155,8 @@ impl Proposal {
         let (name, deployment) = (&self.name, &mut self.deployment);
         let mut job = deployment.script.plan_again(name)?;
         job.takeover.allow_inexact = false;
-        self.plan = Reset::of_view(&job, &registry.client, cluster).await?.plan;
+        let reset = Reset::of_view(&job, &registry.client, cluster).await?;
+        (self.empties_first, self.plan) = (reset.empties_first(), reset.plan);
         job.previous = self
             .deployed
             .as_ref()
@@ -191,6 +196,7 @@ impl Proposal {
             if let Some(deployed) = self.deployed {
                 registry.stop(&self.name, deployed).await?;
             }
+            check_outboxes(&registry.client, &self.name, "reset").await?;
             // If a step below fails, nobody must be able to resume the job without its state but
             // with its old rows.
             if reset.clears_topics() || reset.plan.replays {

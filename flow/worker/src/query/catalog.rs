@@ -29,6 +29,7 @@ use super::notices::{Chain, NOTICE_TIMEOUT, RecentReports, Reported, states_afte
 use super::permissions::{allows, require_read};
 use super::reading::Reading;
 use super::row_store::LazyStore;
+use super::swap::{SwapWatch, may_be_unfilled};
 use super::topic_table::TopicTable;
 use super::turns::Turns;
 
@@ -513,10 +514,19 @@ impl Catalog for QueryCatalog {
         } else {
             Duration::ZERO
         };
+        let process = self.shared.of_worker.as_ref().unwrap_or(&self.shared);
+        let (client, mut swap) = (
+            Arc::clone(&process.records().await?.client),
+            SwapWatch::start(),
+        );
         loop {
             self.shared.refresh(age_max).await?;
             let tables = lock(&self.shared.listing).find(schema, name, self.rights.as_deref());
             let Some((table, entry)) = tables.first() else {
+                if !may_be_stale && swap.must_look_again(&client, name, None).await? {
+                    age_max = Duration::ZERO;
+                    continue;
+                }
                 return Ok(Vec::new());
             };
             let topic = entry.topic(table);
@@ -533,6 +543,12 @@ impl Catalog for QueryCatalog {
             }
 
             let reading = self.shared.begin_reading(topic).await?;
+            if may_be_unfilled(&reading).await
+                && swap.must_look_again(&client, name, Some(&reading)).await?
+            {
+                age_max = Duration::ZERO;
+                continue;
+            }
             age_max = LISTING_AGE_MAX;
             lock(&self.readings)
                 .entry(topic.to_owned())
@@ -555,7 +571,18 @@ impl Catalog for QueryCatalog {
             self.shared
                 .open_entry(&table.name, entry.clone(), Arc::clone(reading), rights)
         };
-        opened.get_or_try_init(open).await.cloned()
+        let opened = opened.get_or_try_init(open).await?;
+        let is_typed = lock(&self.found)
+            .get(table)
+            .is_some_and(|it| it.1.contains(TYPED_SCHEMA));
+        if is_typed
+            && matches!(entry, Entry::Topic(it) if it.has_changes())
+            && reading.states().is_some_and(|it| it.is_filtered)
+            && let Some(why) = opened.ambiguity()
+        {
+            return Err(Error::from(why.to_owned()).into());
+        }
+        Ok(Arc::clone(opened))
     }
 
     fn retyped_fields(&self) -> Vec<String> {

@@ -26,6 +26,7 @@ mod session;
 pub(crate) mod shell;
 mod spans;
 mod streaming;
+mod swap;
 mod topic_table;
 mod turns;
 mod untyped;

@@ -42,7 +42,7 @@ use thalweg_model::check_topic_name;
 pub use change_events::{ChangeReader, Changes};
 pub use connector::KafkaConnector;
 pub use rows::{RowReader, TableFormat};
-pub use sink::KafkaSink;
+pub use sink::{KafkaSink, Trial};
 
 use crate::client::{TRANSACTION_TIMEOUT_KEY, parse_transaction_timeout};
 use layout::{Layout, Metadata};

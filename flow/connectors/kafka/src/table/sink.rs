@@ -308,6 +308,47 @@ impl KafkaSink {
     }
 }
 
+/// Finds the rows that a table with one topic would refuse. It writes no record, and registers no schema.
+pub struct Trial {
+    sink: KafkaSink,
+    record_bytes_max: usize,
+}
+
+impl Trial {
+    /// The length, the times and the header of a record.
+    const OVERHEAD_BYTES: usize = 24 + CHANGES_HEADER.len();
+
+    /// Takes the limit of the topic as it is now.
+    pub fn open(planned: &Table, context: &Context) -> Result<Self> {
+        let mut table = planned.clone();
+        super::registry::register_nothing(&mut table.options);
+        let mut sink = KafkaSink::open(&table, context)?;
+        // The brokers measure a batch after its compression.
+        let record_bytes_max = match table.options.get("properties.compression.type") {
+            None | Some("none") => sink.destinations.writer(None)?.limits().record_bytes_max,
+            Some(_) => usize::MAX,
+        };
+        Ok(Self {
+            sink,
+            record_bytes_max,
+        })
+    }
+
+    /// Fails if the row cannot be encoded, or its record is too large.
+    pub fn check(&mut self, row: Row) -> Result<()> {
+        let KafkaSink {
+            encoder, records, ..
+        } = &mut self.sink;
+        encoder.encode(&mut [row], records)?;
+        records.spans.clear();
+        records.rows.clear();
+        match records.buffer.len() + Self::OVERHEAD_BYTES {
+            bytes if bytes <= self.record_bytes_max => Ok(()),
+            bytes => Err(format!("a row has {bytes} bytes, more than max.message.bytes of its topic allows; raise that limit, or select less").into()),
+        }
+    }
+}
+
 impl Sink for KafkaSink {
     fn write(&mut self, mut rows: Vec<Row>) -> Result<()> {
         let mut records = std::mem::take(&mut self.records);

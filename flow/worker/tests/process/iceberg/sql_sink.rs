@@ -189,6 +189,22 @@ fn rows_in_the_outbox_survive_an_upgrade_and_a_table_is_dropped_once() {
     crate::harness::Workspace::new("")
         .flow(&delete)
         .fails_with("wait for their Iceberg table; let it run");
+    scripts
+        .flow(
+            &format!("-b {} run --reset", broker.address),
+            &script("n", ""),
+        )
+        .fails_with("was not reset, because rows that it has committed wait");
+    let printing = format!(
+        "{} CREATE TEMPORARY TABLE p (n INT) WITH ('connector' = 'blackhole'); INSERT INTO p SELECT CAST(n AS INT) FROM `in`",
+        input(&broker, "")
+    );
+    scripts
+        .flow(
+            &format!("-b {} run --allow-drop --no-replay", broker.address),
+            &printing,
+        )
+        .fails_with("was not changed, because rows that it has committed wait");
     run(2, "'new' AS word, n").stops();
     assert_eq!(
         scripts.rows("SELECT * FROM t"),

@@ -1,7 +1,8 @@
 //! A replacement that needs a new topic is computed first, and swapped afterwards.
 
 use super::{Cluster, PAYMENTS, REVENUE};
-use crate::harness::watch_until;
+use crate::connectors::gate::Gate;
+use crate::harness::{wait_until, watch_until};
 
 const BY_CENTS: &str = "SELECT cents, count(*) AS n FROM payments GROUP BY cents";
 
@@ -84,4 +85,71 @@ fn the_next_worker_completes_a_replacement_that_was_killed() {
     cluster.equals("revenue", "SELECT shop FROM payments");
     cluster.psql("DROP MATERIALIZED VIEW revenue").succeeds();
     assert!(!cluster.has_topic("revenue"));
+}
+
+#[test]
+fn a_row_that_its_topic_would_refuse_leaves_the_old_view() {
+    let cluster = Cluster::start("");
+    cluster
+        .psql(&format!("{PAYMENTS}; CREATE MATERIALIZED VIEW {REVENUE}"))
+        .succeeds();
+    let replace = "CREATE OR REPLACE MATERIALIZED VIEW revenue AS SELECT repeat(shop, 300000) AS shop FROM payments";
+    cluster
+        .psql(replace)
+        .fails_with("more than max.message.bytes of its topic allows");
+    cluster.becomes("SELECT * FROM revenue ORDER BY 1", "north|700\nsouth|300\n");
+    cluster
+        .broker
+        .admin("topic alter revenue --set max.message.bytes=2000000");
+    cluster.psql(replace).succeeds();
+    cluster.becomes("SELECT count(*) FROM revenue", "3\n");
+}
+
+#[test]
+fn a_view_of_generated_rows_is_not_emptied_by_a_replacement() {
+    let cluster = Cluster::start("");
+    let statement = |columns: &str| {
+        cluster.shell(&format!(
+            "CREATE TABLE g (n INT) WITH ('connector' = 'datagen', 'number-of-rows' = '3');
+            CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT {columns} FROM g"
+        ))
+    };
+    statement("n").succeeds();
+    statement("CAST(n AS STRING) AS n").fails_with("or drop `v` first");
+    cluster.becomes("SELECT count(*) FROM v", "3\n");
+    cluster.psql("DROP MATERIALIZED VIEW v").succeeds();
+    statement("CAST(n AS STRING) AS n").succeeds();
+}
+
+#[test]
+fn a_query_waits_while_the_new_topic_is_empty() {
+    let mut cluster = Cluster::start("");
+    // The job registers the new columns between creating its topic and filling it.
+    let port = cluster.http.rsplit(':').next().unwrap().parse().unwrap();
+    let gate = Gate::before(port, "held_column");
+    cluster.workspace.write(
+        "gate.properties",
+        format!("schema.registry.url=http://127.0.0.1:{}", gate.port),
+    );
+    let next = cluster.flow("worker --postgres-writes on --command-config gate.properties");
+    wait_until("the worker is ready", || next.stderr().contains("is ready"));
+    cluster.postgres = crate::serving::url(&next, "postgresql");
+    std::mem::replace(&mut cluster.worker, next).stops();
+
+    cluster
+        .psql(&format!("{PAYMENTS}; CREATE MATERIALIZED VIEW {REVENUE}"))
+        .succeeds();
+    let first = cluster.topic_id("revenue");
+    let statement = cluster.psql(
+        "CREATE OR REPLACE MATERIALIZED VIEW revenue AS SELECT cents AS held_column FROM payments",
+    );
+    gate.wait();
+    assert_ne!(cluster.topic_id("revenue"), first);
+    let query = cluster.psql("SELECT count(*) FROM revenue");
+    // A query of any other incomplete table ends after three seconds.
+    let began = std::time::Instant::now();
+    wait_until("that time has passed", || began.elapsed().as_secs() > 3);
+    gate.open();
+    assert_eq!(query.succeeds(), "3\n");
+    statement.succeeds();
 }

@@ -89,3 +89,23 @@ fn a_filtering_view_of_a_compacted_topic_is_no_table() {
     cluster.becomes("SELECT plan FROM topics.paid", "paid\n");
     cluster.becomes("SELECT count(*) FROM users WHERE plan = 'paid'", "0\n");
 }
+
+#[test]
+fn a_filter_of_changes_is_no_typed_table() {
+    let cluster = Cluster::start("");
+    cluster.broker.produce(
+        "t",
+        &[
+            r#"{"before":null,"after":{"id":1},"op":"c"}"#,
+            r#"{"before":{"id":1},"after":null,"op":"d"}"#,
+        ],
+    );
+    cluster.broker.admin("topic create added --config view.source=t --config view.transforms=filter-json(field:op,equals:c)");
+    for start in ["", "CREATE MATERIALIZED VIEW v AS"] {
+        cluster
+            .psql(&format!("{start} SELECT count(*) AS n FROM typed.added"))
+            .fails_with("can leave out the update of a row");
+    }
+    cluster.becomes("SELECT count(*) FROM topics.added", "1\n");
+    cluster.becomes("SELECT count(*) FROM typed.t", "0\n");
+}

@@ -77,6 +77,8 @@ pub struct SchemaRegistry {
     pub(super) topics: Option<BTreeSet<String>>,
     /// See [`super::reuse_schemas`].
     pub(super) reuses_schemas: bool,
+    /// Whether it registers nothing.
+    pub(super) is_trial: bool,
 }
 
 impl std::fmt::Debug for SchemaRegistry {
@@ -378,6 +380,9 @@ impl Registry for SchemaRegistry {
     }
 
     fn register(&self, subject: &str, schema_type: &str, text: &str) -> Result<i32, RecordError> {
+        if self.is_trial {
+            return Ok(1);
+        }
         let body = json!({"schemaType": schema_type, "schema": text});
         let operation = format!("register a schema for subject '{subject}'");
         self.wait(&operation, async |client| {

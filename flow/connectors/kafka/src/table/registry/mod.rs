@@ -245,6 +245,16 @@ pub fn reuse_schemas(options: &mut Options) {
     }
 }
 
+/// The property of [`register_nothing`].
+const IS_TRIAL: &str = "thalweg.trial";
+
+/// Makes a sink encode with a made-up id, and leave its subjects as they are.
+pub(super) fn register_nothing(options: &mut Options) {
+    for prefix in Vec::from_iter(prefixes(options)) {
+        options.set(format!("{prefix}properties.{IS_TRIAL}"), "true");
+    }
+}
+
 /// Errors do not quote the text, which may hold a password.
 fn parse_urls(text: &str) -> Result<Vec<Url>, String> {
     let parse = |text: &str| {
@@ -317,6 +327,7 @@ fn connect(options: &Options, prefix: &str) -> Result<SchemaRegistry, String> {
         .get(TOPICS)
         .map(|names| names.split(',').map(str::to_owned).collect());
     let reuses_schemas = properties.contains_key(REUSES_SCHEMAS);
+    let is_trial = properties.contains_key(IS_TRIAL);
     let endpoint = match registry_option(options, prefix, "url") {
         None | Some(OF_CLUSTER) => {
             let of_kafka = |(key, value): (String, _)| {
@@ -339,6 +350,7 @@ fn connect(options: &Options, prefix: &str) -> Result<SchemaRegistry, String> {
         subject: subject.unwrap_or_default().to_owned(),
         topics,
         reuses_schemas,
+        is_trial,
     })
 }
 
