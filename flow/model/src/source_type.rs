@@ -170,8 +170,12 @@ impl SourceType {
             Self::Ambiguous => "a type whose equal values can have different texts",
             Self::Numeric(_) => "a numeric",
         };
+        let (place, other_cast) = match self {
+            Self::Jsonb => ("", ", or to the type of its values, as in x::numeric"),
+            _ => (" in its database", ""),
+        };
         format!(
-            "{operation} is not supported for a column that is {name} in its database; cast the column to text to treat it as text"
+            "{operation} is not supported for a column that is {name}{place}; cast the column to text to treat it as text{other_cast}"
         )
     }
 }

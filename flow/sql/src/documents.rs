@@ -23,6 +23,13 @@ pub const CLOSED: &str = "value.json-strict.closed";
 /// The option that lists the fields of the type `STRING` which are times, unless they are used as text.
 pub const TIMES: &str = "value.json-strict.times";
 
+/// The functions that give a row for each element or member of a `jsonb`.
+pub(crate) const RETURNING_ROWS: [&str; 3] = [
+    "JSONB_ARRAY_ELEMENTS",
+    "JSONB_ARRAY_ELEMENTS_TEXT",
+    "JSONB_OBJECT_KEYS",
+];
+
 /// Whether such an option lists a field.
 pub fn lists(options: &Options, key: &str, field: &str) -> bool {
     let list = options.get(key);
@@ -157,11 +164,42 @@ impl Mentions {
         closed.extend(is_whole.then_some(path));
     }
 
-    /// Makes a table what these statements read. Returns the columns that are `jsonb` or times.
-    pub fn apply(&self, table: &mut Table) -> Vec<usize> {
+    /// Returns the type of a field in which the members that they order are times if they can be.
+    /// It fails at a member with several types, whose text has another order than its numbers.
+    fn ordered(&self, options: &Options, path: &str, own: &DataType) -> Result<DataType, String> {
+        let member = |field: &Field| {
+            let path = format!("{path}.{}", field.name);
+            let is_ordered = field.data_type == DataType::String
+                && self.members.contains(&field.name.to_lowercase())
+                && self.uses(&field.name).any(|it| *it == Use::Compared);
+            if is_ordered && lists(options, DOCUMENTS, &path) {
+                return Err(format!(
+                    "the values of field `{path}` have several types, so their order is not known; cast it, as in x::numeric"
+                ));
+            }
+            let data_type = match is_ordered && lists(options, TIMES, &path) {
+                true => DataType::TimestampLtz(6),
+                false => self.ordered(options, &path, &field.data_type)?,
+            };
+            Ok(Field {
+                data_type,
+                ..field.clone()
+            })
+        };
+        Ok(match own {
+            DataType::Array(element) => DataType::array(self.ordered(options, path, element)?),
+            DataType::Row(fields) => {
+                DataType::Row(fields.iter().map(member).collect::<Result<_, String>>()?)
+            }
+            other => other.clone(),
+        })
+    }
+
+    /// Makes a table what these statements read. Returns the columns that are `jsonb` or have got times.
+    pub fn apply(&self, table: &mut Table) -> Result<Vec<usize>, String> {
         let (mut columns, mut documents, mut closed) = (Vec::new(), Vec::new(), Vec::new());
         if !is_inferred(table) {
-            return columns;
+            return Ok(columns);
         }
         for (at, column) in table.columns.iter_mut().enumerate() {
             let field = field_of_column(&column.name).to_owned();
@@ -180,18 +218,21 @@ impl Mentions {
                 column.data_type = DataType::TimestampLtz(6);
                 columns.push(at);
             } else {
+                let ordered = self.ordered(&table.options, &field, &column.data_type)?;
+                columns.extend((ordered != column.data_type).then_some(at));
+                column.data_type = ordered;
                 self.close(field, &column.field(), self.has_star, &mut closed);
             }
         }
         set_list(&mut table.options, DOCUMENTS, &documents);
         set_list(&mut table.options, CLOSED, &closed);
-        columns
+        Ok(columns)
     }
 
     /// As [`Self::apply`]. It also lists the columns that a view may turn into `jsonb` once their
     /// values have several types.
-    pub(crate) fn apply_for_job(&self, table: &mut Table) -> Vec<usize> {
-        let documents = self.apply(table);
+    pub(crate) fn apply_for_job(&self, table: &mut Table) -> Result<Vec<usize>, String> {
+        let documents = self.apply(table)?;
         if is_inferred(table) {
             let listed = table.columns.iter().enumerate().filter(|(at, it)| {
                 (documents.contains(at) && it.data_type == DataType::String)
@@ -200,7 +241,7 @@ impl Mentions {
             let names = Vec::from_iter(listed.map(|it| field_of_column(&it.1.name).to_owned()));
             set_list(&mut table.options, DOCUMENTS, &names);
         }
-        documents
+        Ok(documents)
     }
 }
 
@@ -261,7 +302,7 @@ mod tests {
                 ]),
                 position: Position::default(),
             };
-            Mentions::of(query).apply(&mut table);
+            Mentions::of(query).apply(&mut table).unwrap();
             let found = [DOCUMENTS, CLOSED].map(|it| table.options.get(it).unwrap_or_default());
             assert_eq!(found, [documents, closed], "{query}");
         }

@@ -148,11 +148,7 @@ impl Types<'_> {
 
     fn check_order(self, expr: &Expr) -> Result<()> {
         match is_jsonb(&self.of(expr)) {
-            true => Err(super::invalid(format!(
-                "{}, or to the type of its values, as in x::numeric",
-                flow_model::SourceType::Jsonb.refusal("ordering")
-            ))
-            .into()),
+            true => Err(super::invalid(flow_model::SourceType::Jsonb.refusal("ordering")).into()),
             false => Ok(()),
         }
     }

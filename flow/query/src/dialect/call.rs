@@ -82,6 +82,7 @@ fn overloads() -> impl Iterator<Item = &'static Overload> {
         strings::OVERLOADS,
         datetime::OVERLOADS,
         json::OVERLOADS,
+        super::json_functions::OVERLOADS,
         arrays::OVERLOADS,
         matching::OVERLOADS,
         binary::OVERLOADS,
@@ -111,6 +112,10 @@ pub(super) fn resolve(name: &str, classes: &[Class]) -> Option<&'static Overload
 }
 
 pub(super) fn no_overload(name: &str, types: &[DataType]) -> Error {
+    let advice = match types.iter().any(super::type_rules::is_jsonb) {
+        true => "; cast a jsonb to the type of its values, as in x::numeric",
+        false => "",
+    };
     let types = Vec::from_iter(types.iter().map(|it| sql_name(&postgres_type(it))));
     let kind = if name.starts_with(char::is_alphabetic) {
         "function"
@@ -119,7 +124,7 @@ pub(super) fn no_overload(name: &str, types: &[DataType]) -> Error {
     };
     let name = name.trim_start_matches("dialect_");
     let message = format!(
-        "{kind} {name}({}) does not exist or is not supported",
+        "{kind} {name}({}) does not exist or is not supported{advice}",
         types.join(", ")
     );
     Error::new(code::UNDEFINED_FUNCTION, message)

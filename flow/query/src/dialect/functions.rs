@@ -14,8 +14,8 @@ use crate::error::code;
 use crate::{Error, Result};
 
 /// The functions that are replaced by others before they are looked up.
-const REPLACED_SCALARS: &str = "ceiling date localtimestamp mod substring to_hex unnest";
-const REPLACED_AGGREGATES: &str = "avg every mean percentile_cont quantile_cont stddev sum var var_population var_sample variance covar";
+const REPLACED_SCALARS: &str = "ceiling date json_build_array json_build_object jsonb_build_array jsonb_build_object localtimestamp mod substring to_hex unnest";
+const REPLACED_AGGREGATES: &str = "avg every json_agg jsonb_agg mean percentile_cont quantile_cont stddev sum var var_population var_sample variance covar";
 const TYPOS_MAX: usize = 2;
 
 /// A session without tables.

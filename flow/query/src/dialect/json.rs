@@ -37,13 +37,13 @@ pub(super) const OVERLOADS: &[Overload] = &[
     overload("dialect_comparable", &[Json], TEXT, |a| Ok(jsonb::key(a[0].text()?).map_err(invalid)?.into())),
 ];
 
-fn parse<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T> {
+pub(super) fn parse<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T> {
     serde_json::from_str(json)
         .map_err(|cause| invalid(format!("invalid input syntax for type json: {cause}")))
 }
 
 /// Of members with one name, the last counts.
-fn members(object: &RawValue) -> Result<BTreeMap<String, &RawValue>> {
+pub(super) fn members(object: &RawValue) -> Result<BTreeMap<String, &RawValue>> {
     parse(object.get())
 }
 
@@ -101,7 +101,7 @@ fn at_path(arguments: &[Datum]) -> Result<Datum> {
     Ok(value.get().into())
 }
 
-fn unquoted(value: Datum) -> Result<Datum> {
+pub(super) fn unquoted(value: Datum) -> Result<Datum> {
     Ok(match &value {
         Datum::Text(json) if json == "null" => Datum::Null,
         Datum::Text(json) if json.starts_with('"') => parse::<String>(json)?.into(),

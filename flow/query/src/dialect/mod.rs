@@ -31,6 +31,7 @@ mod instants;
 mod intervals;
 pub(crate) mod job_values;
 mod json;
+mod json_functions;
 mod matching;
 mod math;
 mod moments;

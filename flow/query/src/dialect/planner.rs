@@ -498,7 +498,16 @@ impl ExprPlanner for Planner {
             Op::Arrow | Op::LongArrow if is_jsonb(&types[0]) && types[1].is_integer() => {
                 format!("dialect_jsonb{}", raw.op)
             }
-            Op::StringConcat | Op::AtArrow | Op::ArrowAt if types.iter().any(is_jsonb) => {
+            Op::AtArrow | Op::ArrowAt if types.iter().any(is_jsonb) => {
+                for operand in [&mut raw.left, &mut raw.right] {
+                    if is_untyped(operand) {
+                        let jsonb = TextType::Jsonb.data_type();
+                        *operand = cast(std::mem::take(operand), jsonb.into(), schema)?;
+                    }
+                }
+                format!("dialect_jsonb{}", raw.op)
+            }
+            Op::StringConcat if types.iter().any(is_jsonb) => {
                 return Err(no_overload(&raw.op.to_string(), &types).into());
             }
             Op::StringConcat if types.contains(&DataType::Binary) => {

@@ -15,6 +15,7 @@ use super::aggregates::{OF_ONE, OF_TWO};
 use super::arrays::QUANTIFIED;
 use super::cast::Target;
 use super::functions::check_name;
+use super::json_functions;
 use super::names::{
     can_repeat, check_case_of_tables, check_single_use, choose_sides, merge_shared, resolve_order,
     resolve_select,
@@ -675,6 +676,32 @@ fn translate_function(function: &mut Function) -> Option<Expr> {
         }
         // A series is an array, unless it is a table.
         (SERIES, _) => return Some(call("unnest", [Expr::Function(original)])),
+        _ if json_functions::RETURNING_ROWS.contains(&name.as_str()) => {
+            original.name = name_of(&name);
+            return Some(call("unnest", [Expr::Function(original)]));
+        }
+        ("json_agg" | "jsonb_agg", [_]) => {
+            original.name = name_of("array_agg");
+            let array = call(json_functions::COLLECTED, [Expr::Function(original)]);
+            return Some(cast(array, name.trim_end_matches("_agg")));
+        }
+        (_, values)
+            if let Some((to @ ("json" | "jsonb"), kind @ ("array" | "object"))) =
+                name.split_once("_build_") =>
+        {
+            let (builder, empty) = match kind {
+                "array" => (json_functions::ARRAY, "[]"),
+                _ => (json_functions::OBJECT, "{}"),
+            };
+            let built = match values.is_empty() {
+                true => text(empty),
+                false => call(
+                    builder,
+                    values.iter_mut().map(|it| call("to_json", [take(it)])),
+                ),
+            };
+            return Some(cast(built, to));
+        }
         ("array_agg" | "array_prepend" | "array_repeat", _) => {}
         ("unnest" | "cardinality", [array]) => series_as_array(array),
         (_, [array, ..]) if name.starts_with("array_") => series_as_array(array),

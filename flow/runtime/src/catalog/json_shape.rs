@@ -42,11 +42,11 @@ pub struct UntypedField {
 pub struct Guess {
     /// The columns, with a ROW for each object.
     pub fields: Vec<Field>,
-    /// The objects, the arrays and the fields with several types.
+    /// The objects and the arrays among them, and the paths of all fields with several types.
     pub(super) documents: Vec<String>,
     /// The paths of the texts that are no strings, or not only.
     pub(super) unchecked: Vec<String>,
-    /// The fields whose strings are times.
+    /// The paths of the fields whose strings are times.
     times: Vec<String>,
 }
 
@@ -110,12 +110,10 @@ impl JsonShape {
             ..Guess::default()
         };
         for (name, shape, _) in &self.fields {
-            if matches!(shape, Shape::Mixed | Shape::Array(_) | Shape::Object(_)) {
+            if matches!(shape, Shape::Array(_) | Shape::Object(_)) {
                 guess.documents.push(name.clone());
-            } else if matches!(shape, Shape::Instant) {
-                guess.times.push(name.clone());
             }
-            shape.add_unchecked(name, &mut guess.unchecked);
+            shape.add_texts(name, &mut guess);
         }
         guess
     }
@@ -152,16 +150,22 @@ impl Shape {
         }
     }
 
-    fn add_unchecked(&self, path: &str, paths: &mut Vec<String>) {
+    /// Lists the fields within it that are a STRING, and say more or less than that.
+    fn add_texts(&self, path: &str, guess: &mut Guess) {
         match self {
-            Self::Array(element) => element.add_unchecked(path, paths),
+            Self::Array(element) => element.add_texts(path, guess),
             Self::Object(fields) if !fields.is_empty() => {
                 for (name, shape) in fields {
-                    shape.add_unchecked(&format!("{path}.{name}"), paths);
+                    shape.add_texts(&format!("{path}.{name}"), guess);
                 }
             }
-            Self::Unknown | Self::Mixed | Self::Object(_) => paths.push(path.to_owned()),
-            Self::Scalar(_) | Self::LargeInteger | Self::Instant => {}
+            Self::Unknown | Self::Object(_) => guess.unchecked.push(path.to_owned()),
+            Self::Mixed => {
+                guess.unchecked.push(path.to_owned());
+                guess.documents.push(path.to_owned());
+            }
+            Self::Instant => guess.times.push(path.to_owned()),
+            Self::Scalar(_) | Self::LargeInteger => {}
         }
     }
 

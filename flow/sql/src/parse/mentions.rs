@@ -36,7 +36,7 @@ fn use_between(mut before: &[Token], after: &[Token]) -> Option<Use> {
         [")", "."] => Use::Qualifier,
         ["->" | "->>", _] => text.map_or(Use::Json, |it| Use::Key(it.1.clone())),
         ["#" | "#>" | "#>>" | "?" | "?|" | "?&", _] | ["::", "json" | "jsonb"] => Use::Json,
-        ["@>", _] if text.is_some_and(|it| it.1.starts_with('[')) => Use::Json,
+        ["@>", _] if text.is_some_and(|it| it.1.starts_with(['[', '"'])) => Use::Json,
         ["::", _] => Use::Cast,
         ["as", _] if function == "cast" => Use::Cast,
         ["is", "null"] => return None,

@@ -124,7 +124,29 @@ impl Parser {
         let found = self.survey(|parser| {
             (parser.is_lateral_unnest() || parser.is_call_of(HOMONYMS.into_iter())).then_some(())
         });
-        !found.is_empty() || self.needs_flink()
+        !found.is_empty() || self.joins_json() || self.needs_flink()
+    }
+
+    /// Whether a `FROM` clause has a function that expands JSON.
+    fn joins_json(&mut self) -> bool {
+        const CLAUSES: [&str; 7] = [
+            "SELECT", "WHERE", "GROUP", "HAVING", "WINDOW", "ORDER", "LIMIT",
+        ];
+        // For each open parenthesis, whether its last clause is `FROM`.
+        let mut levels = vec![false];
+        let found = self.survey(|parser| {
+            if parser.is("(") {
+                levels.push(false);
+            } else if parser.is(")") {
+                levels.pop();
+            } else if parser.is("FROM") || CLAUSES.iter().any(|it| parser.is(it)) {
+                *levels.last_mut()? = parser.is("FROM");
+            }
+            parser.eat_any(&["FROM", "JOIN", "LATERAL", ","])?;
+            let is_call = parser.is_call_of(crate::documents::RETURNING_ROWS.into_iter());
+            (is_call && *levels.last()?).then_some(())
+        });
+        !found.is_empty()
     }
 
     /// Whether it calls one of Flink's functions for random values.

@@ -16,7 +16,7 @@ use super::scales::{self, has_variable_scale};
 use super::{Planner, spelling};
 use crate::ast::{Term, TermKind, VERBATIM};
 use crate::parse::is_only_in_streams;
-use crate::{At, Result};
+use crate::{At, Result, documents};
 
 pub(super) const COMPARISONS: [&str; 6] = ["=", "<>", "<", "<=", ">", ">="];
 /// They evaluate an operand only if it is needed.
@@ -155,6 +155,7 @@ pub(super) fn hidden_type(expr: &Expr) -> Option<SourceType> {
 
 pub(super) fn returns_rows(term: &Term) -> bool {
     RETURNING_ROWS.contains(&term.function())
+        || documents::RETURNING_ROWS.contains(&term.function())
 }
 
 impl Operand {
@@ -442,6 +443,9 @@ impl Planner<'_> {
                     || !self.cluster.keeps_decimals()
                     || (is_own_operator && !is_lossy)));
 
+        if self.needs_value_of_document(term, name, &exprs) {
+            return Ok((self.apply_dialect(name, template, args)?, true));
+        }
         let own = self.apply_own(scope, term, exprs);
         if prefers_own && own.is_ok() {
             return own.map(|it| (it, true));
@@ -457,6 +461,23 @@ impl Planner<'_> {
             }
             Err(cause) => own.map(|it| (it, false)).or(Err(cause)),
         }
+    }
+
+    /// Whether an operation gets a `jsonb` of a JSON topic, whose quotes the engine would take for text.
+    fn needs_value_of_document(&self, term: &Term, name: &str, args: &[Expr]) -> bool {
+        let takes_text = match &term.kind {
+            TermKind::Cast(to, false) => {
+                to.data_type.is_numeric() || to.data_type == DataType::Boolean
+            }
+            TermKind::Call(call) if call.written.is_some() => {
+                !CHOOSING.contains(&name) && self.function_kind(term).is_some()
+            }
+            _ => ["LIKE", "SIMILAR", "LOWER"].contains(&name),
+        };
+        let mut tables = self.plan.sources.iter().map(|it| &it.table.options);
+        takes_text
+            && (args.iter()).any(|it| SourceType::of(&it.data_type) == Some(SourceType::Jsonb))
+            && tables.any(|it| it.iter().any(|it| it.0 == documents::DOCUMENTS))
     }
 
     fn apply_dialect(&self, name: &str, template: &str, args: &[Operand]) -> Result<Expr, String> {

@@ -240,6 +240,18 @@ error
             ([], [only], Some(alias), TableRef::Unnest(..)) if only.name == "f0" => {
                 only.name.clone_from(&alias.text)
             }
+            // PostgreSQL also knows such a column by the alias.
+            ([], [only], alias, TableRef::Function(term))
+                if term.function().starts_with("JSONB_ARRAY_ELEMENTS")
+                    && (alias.is_none() || self.cluster.mentions.members.contains("value")) =>
+            {
+                "value".clone_into(&mut only.name);
+            }
+            ([], [only], None, TableRef::Function(term))
+                if term.function() == "JSONB_OBJECT_KEYS" =>
+            {
+                only.name = term.function().to_lowercase();
+            }
             ([], [only], alias, table) if self.is_series(table) => {
                 only.name = alias
                     .as_ref()

@@ -54,7 +54,8 @@ impl Planner<'_> {
         let (mut definition, (mut table, mut types)) =
             (self.definition(name)?, self.stored(name, hints, false)?);
         if self.cluster.is_exact() {
-            for at in self.cluster.mentions.apply_for_job(&mut table) {
+            let changed = self.cluster.mentions.apply_for_job(&mut table);
+            for at in changed.at(name.position)? {
                 let column = &table.columns[at];
                 types[at] = Declared::plain(column.data_type.clone());
                 if column.data_type == DataType::String {

@@ -63,7 +63,7 @@ impl LatestRecords {
         let sampled = Sampled::of(&table, topic).filter(|_| topic.typed.is_none());
         // No statement is known yet, so each object is the ROW that `DESCRIBE` shows.
         let read = match &sampled {
-            Some(sampled) => sampled.read_by(&Mentions::of_rows(), learned),
+            Some(sampled) => sampled.read_by(&Mentions::of_rows(), learned)?,
             None => Read {
                 table,
                 source_types: topic.source_types.clone(),
@@ -97,7 +97,7 @@ impl Table for LatestRecords {
         let Some(sampled) = &self.sampled else {
             return Ok(None);
         };
-        let read = sampled.read_by(&Mentions::of(statements), &self.learned);
+        let read = sampled.read_by(&Mentions::of(statements), &self.learned)?;
         Ok(Some(Arc::new(Self {
             rows: shared(read, true, &self.learned, &self.reading, &self.store)?,
             learned: Arc::clone(&self.learned),

@@ -76,9 +76,9 @@ impl Sampled {
         }))
     }
 
-    fn read_by(&self, mentions: &Mentions, learned: &Learned) -> Read {
+    fn read_by(&self, mentions: &Mentions, learned: &Learned) -> Result<Read> {
         let (mut table, mut untyped) = (self.table.clone(), self.untyped.clone());
-        let mut documents = mentions.apply(&mut table);
+        let mut documents = mentions.apply(&mut table)?;
         documents.retain(|at| table.columns[*at].data_type == DataType::String);
         untyped.retain(|it| !documents.contains(&it.path[0]));
         let jsonb = |at: &usize| {
@@ -87,11 +87,11 @@ impl Sampled {
                 SourceType::Jsonb.to_string(),
             )
         };
-        Read {
+        Ok(Read {
             source_types: documents.iter().map(jsonb).collect(),
             untyped: Untyped::new(&learned.sample, untyped, false),
             table,
-        }
+        })
     }
 
     /// Whether the topic's sample has come to suggest other columns.
@@ -274,7 +274,7 @@ impl Table for TopicTable {
             return Ok(None);
         };
         let mentions = Mentions::of(statements);
-        let mut read = sampled.read_by(&mentions, &self.learned);
+        let mut read = sampled.read_by(&mentions, &self.learned)?;
         if mentions.has_star() && sampled.guess.has_all_fields() {
             let closed = format!("*;{}", read.table.options.get(CLOSED).unwrap_or_default());
             read.table.options.set(CLOSED, closed);

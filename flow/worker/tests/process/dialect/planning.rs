@@ -42,7 +42,7 @@ const ONLY_IN_JOBS: [(&str, &str); 4] = [
     ),
 ];
 /// A view has to take each function with one of these.
-const ARGUMENTS: &str = "x|s|a|x, x|s, s|s, x|a, x|a, a||s, s, s|x, x, x|a, x, x|x, a|a, s|s, s, x|'day', made|made, 'YYYY'|m|m, 'k'|'k', x|a, x, x, x|x > 1|x, 2|x, 0.5|x, x, 0.5|x, 'Int64'|x, 'k', 'v'|made|'1 day', made|s PLACING s FROM x|s IN s";
+const ARGUMENTS: &str = "x|s|a|x, x|s, s|s, x|a, x|a, a||s, s, s|x, x, x|a, x, x|x, a|a, s|s, s, x|'day', made|made, 'YYYY'|m|m, 'k'|'k', x|a, x, x, x|x > 1|x, 2|x, 0.5|x, x, 0.5|x, 'Int64'|x, 'k', 'v'|made|'1 day', made|s PLACING s FROM x|s IN s|s::jsonb|s::jsonb, s";
 
 /// `t` is a topic of events, and any other name is a captured table.
 struct Cluster;

@@ -110,6 +110,74 @@ fn a_view_follows_late_members_and_mixed_values() {
     cluster.becomes("SELECT substr(at, 12, 2) FROM t WHERE _offset = 2", "08\n");
 }
 
+#[test]
+fn no_statement_takes_mixed_values_or_times_for_text() {
+    let cluster = Cluster::start("");
+    cluster.broker.produce(
+        "t",
+        &[
+            r#"{"code":"abc","geo":{"alt":9,"at":"2025-03-10T09:00:00Z"}}"#,
+            r#"{"code":7,"geo":{"alt":100,"at":"2025-03-10T08:00:00-05:00"}}"#,
+            r#"{"geo":{"alt":"25"}}"#,
+        ],
+    );
+    for (at, (items, remedy)) in [
+        ("max(geo.alt)", "x::numeric"),
+        ("max(code)", "x::numeric"),
+        ("count(*) FILTER (WHERE code LIKE 'a%')", "#>> '{}'"),
+        ("max(upper(code))", "#>> '{}'"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let query = format!("SELECT {items} AS x FROM t");
+        cluster.psql(&query).fails_with(remedy);
+        let view = format!("CREATE MATERIALIZED VIEW v{at} AS {query}");
+        cluster.psql(&view).fails_with(remedy);
+    }
+    let query =
+        "SELECT max(geo.alt::int) AS alt, count(*) FILTER (WHERE code #>> '{}' LIKE 'a%') AS a,
+        count(*) FILTER (WHERE geo.at >= '2025-03-10 12:00') AS late FROM t";
+    cluster.view("v", query);
+    cluster.becomes(query, "100|1|1\n");
+    cluster.becomes("SELECT * FROM v", "100|1|1\n");
+}
+
+#[test]
+fn the_functions_of_json_give_the_results_of_postgres() {
+    let cluster = Cluster::start("");
+    let server = Postgres::start(
+        "CREATE TABLE t (id bigint, s text, at timestamptz, p jsonb, items jsonb, tags jsonb)",
+    );
+    let records = [
+        r#"{"id":1,"s":"a\"b","at":"2025-03-10T09:00:00.5Z","p":{"bb":{"x":[1,2.50]},"c":null},"items":[{"sku":"A","n":2},{"sku":"B"}],"tags":["x","y"]}"#,
+        r#"{"id":2,"p":{"c":"x"},"items":[],"tags":["y",null]}"#,
+        r#"{"id":3}"#,
+    ];
+    cluster.broker.produce("t", &records);
+    let all = records.join(",");
+    server.sql(&format!(
+        "INSERT INTO t SELECT * FROM jsonb_populate_recordset(NULL::t, '[{all}]')"
+    ));
+    for (at, query) in [
+        r#"SELECT id, jsonb_array_length(items) AS n, jsonb_typeof(p->'c') AS kind, p ? 'c' AS a, tags ? 'x' AS b,
+            p @> '{"bb":{"x":[2.5]}}' AS c, items @> '[{"sku":"B"}]' AS d, tags @> '"y"' AS e, '{"c":"x"}' <@ p AS f,
+            jsonb_build_object('id', id, 's', s, 'p', p, 'at', at, 7, NULL) AS g, json_build_array(id > 1, s, 1.50)::text AS h,
+            json_build_object('k', ARRAY[id, NULL])::text AS i, to_jsonb(s) AS j, jsonb_build_object() AS k FROM t"#,
+        "SELECT jsonb_agg(p ORDER BY id) AS a, json_agg(s ORDER BY id DESC)::text AS b, jsonb_agg(id) FILTER (WHERE id > 3) AS c FROM t",
+        "SELECT jsonb_array_elements(items)->>'sku' AS sku, id FROM t",
+        "SELECT jsonb_object_keys(p) || id AS name FROM t",
+        "SELECT e->>'sku' AS sku, (e->'n')::int AS n FROM t, jsonb_array_elements(items) AS e",
+        "SELECT id || coalesce(e.value, '-') AS tag FROM t CROSS JOIN LATERAL jsonb_array_elements_text(t.tags) e",
+    ].into_iter().enumerate() {
+        let order = if at == 1 { "" } else { "ORDER BY 1" };
+        let expected = format!("{}\n", server.sql(&format!("{query} {order}")).trim_end());
+        assert_eq!(cluster.psql(&format!("{query} {order}")).succeeds(), expected, "{query}");
+        cluster.view(&format!("v{at}"), query);
+        cluster.becomes(&format!("SELECT * FROM v{at} {order}"), &expected);
+    }
+}
+
 fn value(rng: &mut Rng, depth: usize) -> String {
     let scalars = ["null", "7", "-0.10", "true", r#""25""#, r#""é\n""#];
     match rng.u8(..if depth < 2 { 4 } else { 2 }) {
