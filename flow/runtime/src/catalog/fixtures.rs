@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use flow_format::json::outline;
 use flow_model::{DataType, Field};
 use flow_plan::{Column, Position, Table};
 use flow_sql::{Access, DEFAULT_SCHEMA, KEY_COLUMN, TYPED_SCHEMA};
@@ -10,17 +11,14 @@ use super::json_shape::JsonShape;
 use super::topic::{metadata_columns, record_options};
 use super::{TOPICS_SCHEMA, pinned};
 
-/// Returns the declaration of a topic that has these records. A field that is named like the key or
-/// like metadata stands for that.
-pub fn topic(name: &str, records: impl Iterator<Item = serde_json::Value>) -> String {
+/// Returns the declaration of a topic that has these records of JSON.
+pub fn topic(name: &str, records: impl Iterator<Item = String>) -> String {
     let mut shape = JsonShape::default();
-    records.for_each(|it| shape.learn(&it));
-    let fields = shape
-        .fields()
-        .into_iter()
-        .filter(|it| flow_sql::column_of_field(&it.name) == it.name);
-    let fields = fields.chain([Field::new(KEY_COLUMN, DataType::String)]);
-    let mut options = record_options(name);
+    records.for_each(|it| shape.learn(&outline(it.as_bytes())));
+    let (guess, mut options) = (shape.guess(), record_options(name));
+    guess.set_options(&mut options);
+    let key = Field::new(KEY_COLUMN, DataType::String);
+    let fields = guess.fields.into_iter().chain([key]);
     options.set("value.format", "json-strict");
     options.set("key.format", "raw");
     let table = Table {

@@ -43,6 +43,39 @@ fn the_types_of_an_input_are_inferred_and_a_difference_fails() {
 }
 
 #[test]
+fn an_input_is_read_as_a_job_reads_its_topic() {
+    let test = |query: &str, input: &str, expected: &str| {
+        let workspace = Workspace::new(&format!("CREATE MATERIALIZED VIEW v AS {query}"));
+        workspace.write("in", input);
+        workspace.write("out", expected);
+        let mut test = workspace.flow("test job.sql --input t=in --expect v=out");
+        assert_eq!(test.exit_code(), Some(0), "{query}: {}", test.stderr());
+    };
+    let events = r#"{"id":100000000000000000001,"at":"2025-03-10T09:00:00Z","props":{"b":1,"a":[2]}}
+        {"id":100000000000000000002,"at":"2025-03-10T13:00:00Z","props":{"coupon":"x"}}"#;
+    for (query, expected) in [
+        ("SELECT count(DISTINCT id) AS n FROM t", r#"{"n":2}"#),
+        (
+            "SELECT count(*) AS n FROM t WHERE at >= '2025-03-10 12:00'",
+            r#"{"n":1}"#,
+        ),
+        (
+            "SELECT count(*) AS n FROM t WHERE _value LIKE '%coupon%'",
+            r#"{"n":1}"#,
+        ),
+        (
+            "SELECT props FROM t WHERE props ? 'a'",
+            r#"{"props": {"a": [2], "b": 1}}"#,
+        ),
+        ("SELECT sum(props.b) AS n FROM t", r#"{"n":1}"#),
+    ] {
+        test(query, events, expected);
+    }
+    let versions = "version\n\"1.10\"\n1.1\nnext\n";
+    test("SELECT version FROM t", versions, versions);
+}
+
+#[test]
 fn a_schema_gives_types_and_a_key_for_updates_and_deletions() {
     let workspace = Workspace::new(
         "SELECT sum(price) AS total FROM items WHERE made > now() - INTERVAL '7' DAY",

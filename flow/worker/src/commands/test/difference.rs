@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use flow_model::{DataType, Value, Zone, print_value};
+use flow_model::{DataType, Value, Zone, jsonb, print_value};
 use flow_plan::Table;
 use serde_json::Value as Json;
+use serde_json::value::RawValue;
 
 use super::fixture::Fixture;
-use super::rows::Reader;
+use super::rows::{Reader, is_jsonb};
 
 /// The most rows of each side that a difference shows.
 const ROWS_SHOWN_MAX: usize = 50;
@@ -66,10 +67,36 @@ fn json(value: &Value, data_type: &DataType) -> String {
     }
 }
 
+/// Returns JSON without blanks, and with its members in order. Numbers keep their digits.
+fn sorted(text: &str, levels: usize) -> String {
+    let inner = |it: &RawValue| sorted(it.get(), levels - 1);
+    if levels == 0 {
+        text.to_owned()
+    } else if let Ok(members) = serde_json::from_str::<BTreeMap<String, &RawValue>>(text) {
+        object(members.into_iter().map(|(name, it)| (name, inner(it))))
+    } else if let Ok(items) = serde_json::from_str::<Vec<&RawValue>>(text) {
+        format!(
+            "[{}]",
+            Vec::from_iter(items.into_iter().map(inner)).join(",")
+        )
+    } else {
+        serde_json::from_str::<String>(text)
+            .map_or(text.to_owned(), |it| Json::from(it).to_string())
+    }
+}
+
 /// Returns some columns of a row as a JSON object.
 pub(super) fn show(table: &Table, row: &[Value], is_shown: impl Fn(usize) -> bool) -> String {
     let columns = table.columns.iter().enumerate().filter(|it| is_shown(it.0));
-    object(columns.map(|(at, column)| (column.name.clone(), json(&row[at], &column.data_type))))
+    object(columns.map(|(at, column)| {
+        let json = match &row[at] {
+            Value::String(text) if is_jsonb(table, column) => {
+                sorted(text.as_str(), jsonb::DEPTH_MAX)
+            }
+            value => json(value, &column.data_type),
+        };
+        (column.name.clone(), json)
+    }))
 }
 
 /// Fails with the difference, unless the table has the rows of the file in the columns that it names.

@@ -29,6 +29,8 @@ pub(super) struct Fixture {
     pub(super) records: Vec<Record>,
     /// The delimiter, if it is CSV.
     pub(super) delimiter: Option<u8>,
+    /// The columns of CSV that have only numbers, or only booleans.
+    scalars: BTreeSet<String>,
 }
 
 /// A line, and what is wrong with it.
@@ -90,6 +92,7 @@ impl Fixture {
             false => fixture.read_csv(&text),
         };
         read.map_err(|(line, cause)| format!("{}:{line}: {cause}", fixture.file))?;
+        fixture.find_scalars();
         Ok(fixture)
     }
 
@@ -235,35 +238,52 @@ impl Fixture {
         }
     }
 
-    /// Returns the records as JSON, from which types are inferred. `spelling` gives the names of CSV.
-    pub(super) fn examples<'a>(
-        &'a self,
-        spelling: impl Fn(&str) -> String + 'a,
-    ) -> impl Iterator<Item = Json> + 'a {
-        let names = Vec::from_iter(self.names.iter().map(|it| {
-            if self.delimiter.is_some() {
-                spelling(it)
-            } else {
-                it.clone()
-            }
-        }));
-        let header = Json::from_iter(names.iter().map(|it| (it, Json::Null)));
-        let example = |cell: &Cell| match cell {
-            Cell::Json(raw) => serde_json::from_str(raw.get()).unwrap_or_default(),
-            Cell::Text(text) if text.is_empty() => Json::Null,
-            Cell::Text(text) => match serde_json::from_str(&self.number(text).to_lowercase()) {
-                Ok(scalar @ (Json::Number(_) | Json::Bool(_))) => scalar,
-                _ => text.as_str().into(),
-            },
-        };
-        let records = self.records.iter().map(move |record| {
+    /// Returns a cell of CSV as a number or a boolean of JSON, if it is one.
+    fn scalar(&self, text: &str) -> Option<String> {
+        let json = self.number(text).to_lowercase();
+        let is_scalar = matches!(
+            serde_json::from_str(&json),
+            Ok(Json::Number(_) | Json::Bool(_))
+        );
+        is_scalar.then_some(json)
+    }
+
+    /// Finds the columns of CSV that are no text. As for `thalweg produce`, all cells decide.
+    fn find_scalars(&mut self) {
+        let is_scalar = |name: &&String| {
             let cells = self
-                .names
+                .records
                 .iter()
-                .map(|it| record.cells.get(it).map_or(Json::Null, example));
-            Json::from_iter(names.iter().zip(cells))
-        });
-        [header].into_iter().chain(records)
+                .filter_map(|it| match it.cells.get(*name) {
+                    Some(Cell::Text(text)) if !text.is_empty() => Some(self.scalar(text)),
+                    _ => None,
+                });
+            let kinds = BTreeSet::from_iter(cells.map(|it| Some(it?.starts_with(['t', 'f']))));
+            kinds.len() <= 1 && !kinds.contains(&None)
+        };
+        self.scalars = self.names.iter().filter(is_scalar).cloned().collect();
+    }
+
+    /// Returns the value that a topic would have for a record. `field` names its members, and leaves
+    /// some out. Without a record, all are null.
+    pub(super) fn document(
+        &self,
+        record: Option<&Record>,
+        field: impl Fn(&str) -> Option<String>,
+    ) -> String {
+        let member = |name: &String| {
+            let json = match record.map(|it| it.cells.get(name)) {
+                Some(None) if self.delimiter.is_none() => return None,
+                Some(Some(Cell::Json(raw))) => Some(raw.get().to_owned()),
+                Some(Some(Cell::Text(text))) if self.scalars.contains(name) => self.scalar(text),
+                Some(Some(Cell::Text(text))) => Some(Json::from(text.as_str()).to_string()),
+                Some(None) | None => None,
+            };
+            let json = json.as_deref().unwrap_or("null");
+            Some(format!("{}:{json}", Json::from(field(name)?)))
+        };
+        let members = Vec::from_iter(self.names.iter().filter_map(member));
+        format!("{{{}}}", members.join(","))
     }
 }
 
@@ -273,7 +293,9 @@ mod tests {
 
     fn read(text: &str) -> Result<String, String> {
         let fixture = Fixture::parse("f".to_owned(), text)?;
-        Ok(Json::from_iter(fixture.examples(str::to_owned).skip(1)).to_string())
+        let document = |it| fixture.document(Some(it), |name| Some(name.to_owned()));
+        let documents = Vec::from_iter(fixture.records.iter().map(document));
+        Ok(format!("[{}]", documents.join(",")))
     }
 
     const SAVED: [&str; 8] = [
@@ -283,7 +305,7 @@ mod tests {
         "Sales,,\n\n a , n,\n \"x, y\" , 1.5,\na,n,\nz,\\N,\n",
         "a\tn\nx, y\t1.5\nz\t\n",
         ",a,n\n0,\"x, y\",1.5\n1,z,\n",
-        "// Sales\n{\"a\":\"x, y\",\"n\":1.5}\n\n{\"a\":\"z\"}",
+        "// Sales\n{\"a\":\"x, y\",\"n\":1.5}\n\n{\"a\":\"z\",\"n\":null}",
         "[{\"a\":\"x, y\",\n\"n\":1.5},\n{\"a\":\"z\",\"n\":null}]",
     ];
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use flow_format::Format;
-use flow_model::{Changelog, DataType, Kind, Need, Row, Value, Zone};
+use flow_format::{Decoder, Format};
+use flow_model::{Changelog, DataType, Kind, Need, Row, SOURCE_TYPE, Value, Zone};
 use flow_plan::{Column, Table};
 use serde_json::value::RawValue;
 
@@ -12,6 +12,16 @@ use super::fixture::{Cell, Fixture, Record};
 /// The column that says whether a row is added or removed, as the shell prints it.
 pub(super) const OP: &str = "op";
 
+/// Whether a column's text is JSON.
+pub(super) fn is_jsonb(table: &Table, column: &Column) -> bool {
+    let source_type = table.options.get(&format!("{SOURCE_TYPE}{}", column.name));
+    column.data_type == DataType::String && source_type == Some("jsonb")
+}
+
+fn is_in_value(column: &Column) -> bool {
+    column.metadata.is_none() && column.name != flow_sql::KEY_COLUMN
+}
+
 /// Reads one file for one table.
 pub(super) struct Reader<'a> {
     fixture: &'a Fixture,
@@ -19,6 +29,8 @@ pub(super) struct Reader<'a> {
     /// The file's name for each column that it has.
     pub(super) names: Vec<Option<&'a String>>,
     zone: Zone,
+    /// Whether it is a topic of JSON, whose values the decoder of jobs reads.
+    is_inferred: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -44,6 +56,7 @@ impl<'a> Reader<'a> {
             table,
             names: table.columns.iter().map(name).collect(),
             zone,
+            is_inferred: flow_sql::documents::is_inferred(table),
         }
     }
 
@@ -118,6 +131,10 @@ impl<'a> Reader<'a> {
             let to = &column.data_type;
             let (value, text) = match name.and_then(|it| record.cells.get(it)) {
                 None => return Ok(Value::Null),
+                Some(_) if self.is_inferred && is_in_value(column) => return Ok(Value::Null),
+                Some(Cell::Json(raw)) if is_jsonb(self.table, column) && raw.get() != "null" => {
+                    return Ok(Value::string(raw.get()));
+                }
                 Some(Cell::Text(text)) => (self.of_text(text, to), text.as_str()),
                 Some(Cell::Json(raw)) => (self.of_json(raw, to), raw.get()),
             };
@@ -167,11 +184,45 @@ impl<'a> Reader<'a> {
         (format.changelog() != Changelog::Append).then(|| format.with_primary_key(key))
     }
 
+    /// Returns the decoder that a job has for the values of a topic of JSON.
+    pub(super) fn documents(&self, needs: &[Need]) -> Result<Option<Decoder>, String> {
+        if !self.is_inferred {
+            return Ok(None);
+        }
+        let columns = self.table.columns.iter().zip(needs);
+        let columns = columns.filter(|it| is_in_value(it.0));
+        let (fields, needs) = columns.map(|it| (it.0.field(), it.1.clone())).unzip();
+        let format = Format::new("json-strict", "value.", &self.table.options, fields)?;
+        Ok(Some(format.decoder(needs)))
+    }
+
+    /// Sets the columns that come from a record's value.
+    fn decode(&self, record: &Record, decoder: &Decoder, row: &mut [Value]) -> Result<(), String> {
+        let field = |name: &str| {
+            let mut columns = self.table.columns.iter().zip(&self.names);
+            let (column, _) = columns.find(|it| it.1.is_some_and(|own| own == name))?;
+            is_in_value(column).then(|| column.name.clone())
+        };
+        let (document, mut rows) = (self.fixture.document(Some(record), field), Vec::new());
+        let decoded = decoder.decode(Some(document.as_bytes()), &mut rows);
+        decoded.map_err(|it| it.to_string())?;
+        let mut values = rows.into_iter().flat_map(|it| it.values);
+        for (column, value) in self.table.columns.iter().zip(row) {
+            if is_in_value(column) {
+                *value = values.next().unwrap_or(Value::Null);
+            } else if column.metadata.as_deref() == Some("value-text") && value.is_null() {
+                *value = Value::string(&document);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the changes that a record of an input stands for.
     pub(super) fn changes(
         &self,
         record: &Record,
         events: Option<&Format>,
+        documents: Option<&Decoder>,
     ) -> Result<Vec<Row>, String> {
         let text = |cell: &Cell| match cell {
             Cell::Text(text) => serde_json::Value::from(text.as_str()).to_string(),
@@ -195,21 +246,25 @@ impl<'a> Reader<'a> {
             .cells
             .get(OP)
             .filter(|_| self.others().any(|it| it == OP))
-            .map(text)
         {
             None => Kind::Insert,
-            Some(op) => kind(op.trim_matches('"'))
-                .ok_or_else(|| format!("`{OP}` is {op}, but must be +I, -U, +U or -D"))?,
+            Some(op) => kind(op)
+                .ok_or_else(|| format!("`{OP}` is {}, but must be +I, -U, +U or -D", text(op)))?,
         };
-        Ok(vec![Row {
-            kind,
-            values: self.values(record)?,
-        }])
+        let mut values = self.values(record)?;
+        if let Some(decoder) = documents {
+            self.decode(record, decoder, &mut values)?;
+        }
+        Ok(vec![Row { kind, values }])
     }
 }
 
 /// Parses a value of [`OP`].
-pub(super) fn kind(symbol: &str) -> Option<Kind> {
+pub(super) fn kind(cell: &Cell) -> Option<Kind> {
+    let symbol = match cell {
+        Cell::Text(text) => text,
+        Cell::Json(raw) => raw.get().trim_matches('"'),
+    };
     [
         Kind::Insert,
         Kind::UpdateBefore,

@@ -106,25 +106,25 @@ fn define_tables(options: &TestOptions, script: &mut Script, inputs: &Files<'_>)
     for (name, _) in inputs {
         let files = inputs.iter().filter(|it| it.0 == *name);
         // A deletion must be refused, and not be counted as a record with a field `op`.
-        let examples = files
-            .flat_map(|it| it.1.examples(spelling))
-            .collect::<Vec<_>>();
-        let has_changes = examples.iter().any(|it| {
-            it[rows::OP]
-                .as_str()
-                .and_then(rows::kind)
-                .is_some_and(|it| !it.adds())
+        let has_changes = files.clone().flat_map(|it| &it.1.records).any(|record| {
+            let kind = record.cells.get(rows::OP).and_then(rows::kind);
+            kind.is_some_and(|it| !it.adds())
         });
-        let examples = examples.into_iter().map(|mut example| {
-            example
-                .as_object_mut()
-                .filter(|_| has_changes)
-                .map(|it| it.shift_remove(rows::OP));
-            example
+        let documents = files.flat_map(|(_, file)| {
+            // A member that is named like the key or like metadata stands for that.
+            let field = move |name: &str| {
+                let name = file
+                    .delimiter
+                    .map_or_else(|| name.to_owned(), |_| spelling(name));
+                let is_field = flow_sql::column_of_field(&name) == name;
+                (is_field && !(has_changes && name == rows::OP)).then_some(name)
+            };
+            let records = [None].into_iter().chain(file.records.iter().map(Some));
+            records.map(move |it| file.document(it, field))
         });
         tables
             .entry((*name).to_owned())
-            .or_insert_with(|| fixtures::topic(name, examples));
+            .or_insert_with(|| fixtures::topic(name, documents));
     }
     script.bundle.tables = fixtures::definitions(&tables);
     Ok(())
@@ -133,7 +133,7 @@ fn define_tables(options: &TestOptions, script: &mut Script, inputs: &Files<'_>)
 /// Returns the changes of each record of an input. `needs` tells the columns that the job uses.
 fn changes(file: &Fixture, table: &Table, needs: &[Need], zone: Zone) -> Result<Vec<Vec<Row>>> {
     let reader = Reader::new(file, table, zone);
-    let events = reader.events();
+    let (events, documents) = (reader.events(), reader.documents(needs)?);
     // Only JSON leaves out NULL, and even there a column that is missing beside an unknown one is misspelled.
     let mut columns = table.columns.iter().zip(needs).zip(&reader.names);
     let lacking = columns.find(|((column, need), name)| {
@@ -156,7 +156,9 @@ fn changes(file: &Fixture, table: &Table, needs: &[Need], zone: Zone) -> Result<
     }
     let records = file.records.iter().map(|record| {
         let located = |cause| format!("{}:{}: {cause}", file.file, record.line);
-        let rows = reader.changes(record, events.as_ref()).map_err(located)?;
+        let rows = reader
+            .changes(record, events.as_ref(), documents.as_ref())
+            .map_err(located)?;
         let is_absent = |at: usize| {
             rows.iter().any(|it| {
                 it.values[at].is_null() && (it.kind.adds() || table.primary_key.contains(&at))
@@ -297,8 +299,14 @@ pub(super) fn test(options: &TestOptions, mut script: Script) -> Result<()> {
         eprintln!("warning: the job {DIGITS_LOST}; {DIGITS_REMEDY}");
     }
 
-    let sinks = BTreeMap::from_iter(job.plan.sinks.iter().map(|it| (&it.table.name, &it.table)));
-    let (sinks, mut differences) = (Vec::from_iter(sinks.into_values()), Vec::new());
+    let sinks = BTreeMap::from_iter(job.plan.sinks.iter().map(|sink| {
+        let mut table = sink.table.clone();
+        for (column, text) in job.plan.source_types(&table.name) {
+            table.options.set(format!("{SOURCE_TYPE}{column}"), text);
+        }
+        (&sink.table.name, table)
+    }));
+    let (sinks, mut differences) = (Vec::from_iter(sinks.values()), Vec::new());
     for table in sinks.iter().filter(|_| expected.is_empty()) {
         for row in simulation.rows(&table.name) {
             print(format_args!(
