@@ -147,7 +147,7 @@ pub(crate) const ALLOWED_EDGES: &[(&str, &[&str])] = &[
     ("flow/engine", &["flow/model", "flow/expr", "flow/plan"]),
     (
         "flow/query",
-        &["flow/connector-api", "flow/model", "flow/state"],
+        &["text", "flow/connector-api", "flow/model", "flow/state"],
     ),
     (
         "flow/dataflow",
