@@ -91,7 +91,7 @@ fn each_quota_type_is_stored_only_for_valid_entities() {
     for expected in ["ip=10.0.0.7", "request_percentage", "55", "0.5"] {
         assert!(listed.contains(expected), "{listed}");
     }
-    quota(&broker, "delete --ip 10.0.0.7");
+    quota(&broker, "delete --ip 10.0.0.7 --yes");
     assert!(!quota(&broker, "list").contains("ip="));
 }
 
@@ -129,7 +129,7 @@ fn request_quota_sets_throttle_time_in_every_response() {
         [1_000; 3]
     );
 
-    quota(&broker, "delete --client-id test");
+    quota(&broker, "delete --client-id test --yes");
     assert_eq!(
         broker.connect().call(&produce, 9).unwrap().throttle_time_ms,
         0
