@@ -213,7 +213,8 @@ fn a_view_that_takes_numbers_for_text_tells_its_readers_until_it_casts_them() {
 
     let cluster = cluster.restarted();
     send(&cluster, 4, "null", "5");
-    cluster.becomes_with_notice("SELECT count(*) FROM nested", "4\n", notice);
+    // An array of objects is `jsonb`, in which a number stays one.
+    cluster.becomes("SELECT b->0->'c' FROM nested WHERE id = 4", "5\n");
     cluster.becomes_with_notice("SELECT count(*), max(a) FROM plain", "4|9\n", notice);
 
     let query = "SELECT id, CAST(a AS BIGINT) AS a FROM t";
