@@ -57,7 +57,7 @@ impl Pair {
     /// this text.
     fn compact_away(&self, text: &str) {
         let eager = "--set max.compaction.lag.ms=20 --set delete.retention.ms=1";
-        cli(&self.mirror, &format!("topic alter t {eager}"));
+        cli(&self.mirror, &format!("topic alter t {eager} --yes"));
         assert!(eventually(|| {
             produce(&self.mirror, "t", "filler=x\n");
             !records(&self.mirror, "t")
