@@ -19,7 +19,7 @@ use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 
 use super::snapshots::grow_metadata_log;
 use super::{KEEP_ALL, stored, tar, unpack};
-use crate::commands::cli;
+use crate::commands::{cli, run_ok};
 use crate::harness::{Broker, eventually};
 use crate::moves::create_on;
 use crate::trio::TestCluster;
@@ -124,6 +124,15 @@ fn assert_intact(image: &MetadataImage, state: Option<&str>) {
 
     assert_eq!(image.feature_level("thalweg.balancer.repair"), 0);
     assert!(image.configured().all(|it| !it.wire_name().contains('/')));
+}
+
+#[test]
+fn a_new_topic_has_no_replicas_on_nodes_that_were_given_up() {
+    let dir = TempDir::new().unwrap();
+    unpack("0.6.0-records-in-log", dir.path());
+    let broker = Broker::start_with(dir.path(), KEEP_ALL);
+    run_ok(&broker, &["produce", "new"], b"one\n");
+    assert_eq!(cli(&broker, "consume new --from-beginning"), "one\n");
 }
 
 #[test]

@@ -275,7 +275,10 @@ impl Controller<'_> {
 
     /// The topic's factor, and the higher one to which it is to grow.
     fn factor_of(&self, topic: &NewTopic) -> Result<(i16, Option<i16>), Refusal> {
-        let brokers = i16::try_from(self.image.uncordoned_brokers().count()).unwrap_or(i16::MAX);
+        // Replicas on nodes that will not return could leave the topic without a majority for ever.
+        let is_gone = |id| self.image.was_given_up(id) && self.down.contains(&id);
+        let brokers = self.image.uncordoned_brokers().filter(|it| !is_gone(it.id));
+        let brokers = i16::try_from(brokers.count()).unwrap_or(i16::MAX);
         let (factor, may_grow) = match (topic.replication, self.layers.given_factor()) {
             (ReplicationFactor::Exactly(factor), _)
             | (ReplicationFactor::Default, Some(factor)) => (factor, false),
