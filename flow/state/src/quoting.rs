@@ -57,6 +57,14 @@ fn is_type(word: &str) -> bool {
     .any(|it| word.starts_with(it))
 }
 
+/// Whether a word is a place in a user's code, such as `dataflow.yaml:34:`.
+fn is_place(word: &str) -> bool {
+    let file = word.trim_end_matches(|it: char| it == ':' || it.is_ascii_digit());
+    let extension = file.rsplit_once('.').map(|it| it.1);
+    word.ends_with(':')
+        && extension.is_some_and(|it| ["yaml", "yml", "sql", "rs", "py", "js"].contains(&it))
+}
+
 /// Returns where a quotation starts in a word. There is none in `char(n)` or in `writer's`.
 fn opening(word: &str) -> Option<usize> {
     let stem = word.strip_suffix("'s").unwrap_or(word);
@@ -87,6 +95,7 @@ fn omit_values(cause: &str) -> String {
         let (word, later) = rest.split_once(' ').unwrap_or((rest, ""));
         let is_name = NAMING.contains(&previous)
             || is_type(word)
+            || (words.is_empty() && is_place(word))
             || (is_type(previous) && previous.ends_with(','));
         if let Some(start) = opening(word).filter(|_| !is_name) {
             let end = rest.rfind(CLOSING).filter(|at| start < *at);
@@ -139,6 +148,7 @@ mod tests {
             ),
             ("function f: no such user Ann Lee", "function f: …"),
             ("map `m` of service 's': Ann Lee", "map `m` of service …: …"),
+            ("a.yaml:34: function f: 4111", "a.yaml:34: function f: …"),
             (
                 "function f: too slow; --x sets this limit",
                 "function f: too slow; --x sets this limit",

@@ -154,7 +154,12 @@ fn a_function_that_fails_stops_only_its_job_with_its_stack_and_the_offset() {
             worker.stderr().contains(&format!("job 't{index}' failed"))
         });
         let logs = logged(&format!("t{index}"), "offset 2: function obey: ");
-        assert!(texts.iter().all(|text| logs.contains(text)), "{logs}");
+        // What a function throws may quote a record, so only the worker's own log has it.
+        assert!(!logs.contains(": as ordered"), "{logs}");
+        let log = worker.stderr();
+        let own = log.split(&format!("job 't{index}' failed")).nth(1).unwrap();
+        let own = own.split("job 't").next().unwrap();
+        assert!(texts.iter().all(|text| own.contains(text)), "{log}");
     }
 
     order(&broker, "bystander", &["print"]);
