@@ -68,6 +68,8 @@ pub(super) struct Program {
     pub(super) is_complete: bool,
     /// Whether its analysis has hit a limit, so that nothing is known.
     pub(super) is_too_long: bool,
+    /// Whether a `remove` of jolt follows a `shift`, and so names fields of a shape that no schema has.
+    pub(super) removes_after_shift: bool,
 }
 
 impl Program {
@@ -86,7 +88,7 @@ impl Program {
         Some(Self {
             accesses,
             is_complete,
-            is_too_long: false,
+            ..Self::default()
         })
     }
 
@@ -96,14 +98,13 @@ impl Program {
             return program;
         };
         program.is_complete = true;
+        let mut has_shifted = false;
         for operation in &operations {
             match operation["operation"].as_str() {
+                Some("remove") if has_shifted => program.removes_after_shift = true,
                 Some("remove") => program.add_removed(&operation["spec"], &[]),
                 Some("default") => {}
-                _ => {
-                    program.is_complete = false;
-                    break;
-                }
+                _ => (has_shifted, program.is_complete) = (true, false),
             }
         }
         program

@@ -52,6 +52,10 @@ pub(super) fn check(
     if step.program.is_too_long {
         let reason = "the filter is too long to be compared with the schema; split it into steps";
         return Err(reason.to_owned());
+    } else if step.program.removes_after_shift {
+        let reason = "it is not known which fields a remove after a shift means; put the remove \
+            first, with the paths that they have in the record";
+        return Err(reason.to_owned());
     }
     let unions = named_unions(step, schema, message);
     let form = if step.is_jq() {

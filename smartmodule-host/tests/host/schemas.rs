@@ -572,6 +572,19 @@ fn a_program_is_checked_in_the_form_in_which_it_gets_arrays_and_unions() {
 }
 
 #[test]
+fn jolt_removes_only_the_fields_that_the_schema_can_confirm() {
+    let shift = r#"{"operation": "shift", "spec": {"*": "&"}}"#;
+    let remove = |name| format!(r#"{{"operation": "remove", "spec": {{"{name}": ""}}}}"#);
+    let schema = r#"{"properties": {"id": {"type": "integer"}, "email": {"type": "string"}}}"#;
+    let found = |spec: String| objection("JSON", schema, "jolt", &[("spec", &spec)]);
+    let late = found(format!("[{shift}, {}]", remove("emial")));
+    assert!(late.contains("put the remove first"), "{late}");
+    let misspelled = found(format!("[{}, {shift}]", remove("emial")));
+    assert!(misspelled.contains("email"), "{misspelled}");
+    assert_eq!(found(format!("[{}, {shift}]", remove("email"))), "");
+}
+
+#[test]
 fn a_question_mark_excuses_a_removed_field_but_no_renamed_one() {
     let compile = |text: &str| Codec::compile(1, "JSON", text, &[]).unwrap();
     let without = r#"{"properties": {"n": {"type": "integer"}}}"#;
