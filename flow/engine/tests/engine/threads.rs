@@ -202,10 +202,19 @@ fn threads_give_the_rows_watermarks_and_counters_of_one() {
 /// Pushes rows with 1, 2 and 4 threads and slices of 64 KiB, and compares the results. Returns the
 /// most rows that an operator has emitted in one round.
 fn largest_round(query: &str, table: &str, rows: &[Row]) -> u64 {
+    largest_round_after(query, table, &[], rows)
+}
+
+/// The same for a job that has read some `earlier` rows, whose rounds do not count.
+fn largest_round_after(query: &str, table: &str, earlier: &[Row], rows: &[Row]) -> u64 {
     let [one, two, four] = [1, 2, 4].map(|threads| {
         let mut it = Threaded::new(query, threads);
         it.job.engine.release_in_slices(64 << 10);
         let rng = &mut Rng::with_seed(1);
+        if !earlier.is_empty() {
+            it.push(table, earlier, rng).unwrap();
+            it.round_rows_max = 0;
+        }
         for rows in rows.chunks(1_000) {
             it.push(table, rows, rng).unwrap();
         }
@@ -242,10 +251,6 @@ fn a_round_is_bounded_by_the_rows_that_it_makes() {
                 "SELECT k, x FROM (SELECT k, ts, MAX(v) AS v FROM a GROUP BY k, ts) {elements}"
             ),
         ),
-        (
-            "a",
-            "SELECT x.ts, y.ts FROM a x JOIN a y ON x.k = y.k".to_owned(),
-        ),
         ("keyless", format!("SELECT k, x FROM keyless {elements}")),
     ];
     for (table, query) in queries {
@@ -255,6 +260,17 @@ fn a_round_is_bounded_by_the_rows_that_it_makes() {
     }
     let largest = largest_round("SELECT REPEAT('x', v * 100) FROM a", "a", &rows);
     assert!(largest < 100, "{largest} rows of 2,900 bytes");
+}
+
+/// While the first rows find no matches, only the limit of rows bounds a round, and the timing of the
+/// threads decides whether one reaches it. So those rounds have a test of their own below.
+#[test]
+fn a_round_of_a_join_is_bounded_by_its_matches() {
+    let rows = Vec::from_iter((0..2_000).map(|at| row(at % 50, 29, at)));
+    let query = "SELECT x.ts, y.ts FROM a x JOIN a y ON x.k = y.k";
+    // The second half makes 60,000 rows.
+    let largest = largest_round_after(query, "a", &rows[..1_000], &rows[1_000..]);
+    assert!(largest < 1_000, "{largest} rows");
 }
 
 #[test]
