@@ -18,6 +18,7 @@ use tokio::time::sleep;
 
 use super::bucket::{Bucket, BucketError};
 use super::digest::sha256;
+use super::error_log::ErrorLog;
 use super::ownership::COUNTER;
 use super::threads::Threads;
 use super::{TierError, Tiered};
@@ -155,6 +156,7 @@ impl Tiered {
 
 /// Keeps the count of an owner ahead of its snapshots.
 pub(super) async fn counting_loop(tiered: Rc<Tiered>) {
+    let errors = ErrorLog::new("the claim on the bucket is renewed again");
     loop {
         sleep(tiered.config.tier_interval()).await;
         let Some(claim) = tiered
@@ -164,7 +166,7 @@ pub(super) async fn counting_loop(tiered: Rc<Tiered>) {
             continue;
         };
         match claim.run(Counts::increase).await {
-            Ok(true) => {}
+            Ok(true) => errors.recovered(),
             Ok(false) => {
                 if let Err(error) = tiered.ownership.renounce() {
                     tiered
@@ -172,8 +174,7 @@ pub(super) async fn counting_loop(tiered: Rc<Tiered>) {
                         .warn("another node has claimed the bucket", &error);
                 }
             }
-            // Uploads and deletions report an outage of the bucket.
-            Err(error) => tracing::debug!("cannot renew the claim on the bucket: {error}"),
+            Err(error) => errors.warn("cannot renew the claim on the bucket", &error),
         }
     }
 }
