@@ -104,7 +104,9 @@ test("a failed job has no lag, leads to its error, and is repaired in the editor
   await open("jobs");
   await row("failed").getByText("unknown").waitFor();
   await row("strict").getByRole("link", { name: "failed" }).click();
-  await row("failed").getByText(MARKUP).waitFor();
+  const record = /partition \d+ offset \d+/;
+  await row("failed").getByText(record).waitFor();
+  assert.equal(await page.getByText(MARKUP).count(), 0);
   await page.getByRole("link", { name: "Script" }).click();
   await click("Open in the editor");
   await editor.waitFor();
