@@ -68,19 +68,22 @@ pub(crate) const REQUEST_BUDGET_RETRY: Duration = Duration::from_millis(50);
 /// (ADR 0045).
 pub(crate) const NETWORK_THREADS_DEFAULT_MAX: usize = 8;
 
-/// A network thread stops reading from a client that has this many bytes of requests queued for the
-/// shard thread.
+/// A socket is not read while this many bytes of its requests wait for their session.
 pub(crate) const READ_AHEAD_BYTES: usize = 256 << 10;
 
-/// A session waits while a network thread has more than this many bytes of its responses, including
-/// those in files.
-pub(crate) const UNSENT_BYTES_HIGH: usize = RESPONSE_BYTES_HIGH;
+/// A smaller response is not counted against the memory for responses on its way to the socket.
+pub(crate) const UNCOUNTED_RESPONSE_BYTES: usize = 1 << 10;
 
-/// Bytes that a network thread transfers for one connection before it yields to others.
-pub(crate) const NETWORK_TURN_BYTES: usize = 256 << 10;
+/// A visit of a connection ends after the request during which this time passes, and the connection
+/// then counts as heavy. Receiving or appending a request of 1 kB takes a twentieth of it.
+pub(crate) const LIGHT_VISIT_TIME: Duration = Duration::from_micros(100);
 
-/// The same in time spent on its batches. One request is never interrupted.
-pub(crate) const NETWORK_TURN_TIME: Duration = Duration::from_millis(2);
+/// The time of a round for light connections. Replication runs between the rounds.
+pub(crate) const LIGHT_ROUND_TIME: Duration = Duration::from_millis(2);
+
+/// The same for heavy ones. What they receive in this time is still in the processor's cache when
+/// it is validated.
+pub(crate) const HEAVY_ROUND_TIME: Duration = Duration::from_millis(1);
 
 /// Topics for which one connection's batches are inspected on its network thread; beyond that the
 /// list starts again.
@@ -201,8 +204,8 @@ pub(crate) const TRANSFER_STALL_MAX: Duration = Duration::from_secs(60);
 /// batch of 16 KiB would take 16 s.
 pub(crate) const TRANSFER_BYTES_PER_SECOND_MIN: u64 = 1 << 10;
 
-/// A connection's requests are not processed while it has more than this many bytes of responses in
-/// memory. A client that does not read therefore holds at most this plus one response.
+/// A connection's requests are not processed while it has more than this many bytes of unsent
+/// responses. A client that does not read therefore holds at most this plus one response.
 pub(crate) const RESPONSE_BYTES_HIGH: usize = 32 << 10;
 
 /// Above this many bytes of responses in memory, over all connections, records are sent from files

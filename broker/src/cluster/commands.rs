@@ -213,7 +213,7 @@ impl Cluster {
             .partitions
             .append(vec![(group, batch)], Origin::Coordinator, Acks::All);
 
-        let outcome = wait.outcome(&self.partitions).await;
+        let outcome = wait.outcome().await;
         match outcome.map(AppendOutcome::from_completion) {
             Some(AppendOutcome::Committed) => {
                 let elapsed = self.clock.tick().since(started);

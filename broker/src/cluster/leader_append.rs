@@ -131,7 +131,7 @@ impl Cluster {
         let wait = self
             .partitions
             .append(vec![(group, batch)], origin, Acks::All);
-        match wait.outcome(&self.partitions).await {
+        match wait.outcome().await {
             Some(Ok(appended)) => Ok(appended.base),
             Some(Err(error)) => Err(error.to_string()),
             None => Err("the node is stopping".to_owned()),

@@ -115,7 +115,7 @@ async fn trim(cluster: &Rc<Cluster>, too_large_at: &mut Option<Offset>) -> Optio
     if start > marks.log_start {
         confirm_all(cluster, start, CONTROLLER_TIMEOUT).await?;
         if let Err(wait) = cluster.partitions.delete_records(group, Some(start)).ok()? {
-            wait.outcome(&cluster.partitions).await?.ok()?;
+            wait.outcome().await?.ok()?;
         }
         checkpoint(&cluster.partitions).await;
         tracing::info!("the metadata log starts with the snapshot at offset {start}");

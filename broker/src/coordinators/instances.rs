@@ -459,7 +459,7 @@ async fn report_outcomes<K: Kind>(
     while let Some((id, wait)) = outcomes.recv().await {
         pause().await;
         let ended = match wait {
-            Some(wait) => ended(wait.outcome(&coordinators.partitions).await),
+            Some(wait) => ended(wait.outcome().await),
             None => AppendResult::Failed(AppendFailure::TooLarge),
         };
         match ended {

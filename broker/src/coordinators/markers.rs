@@ -202,7 +202,7 @@ impl Coordinators {
         }
 
         if let Some(appended) = appended {
-            let outcomes = appended.outcomes(&self.partitions).await;
+            let outcomes = appended.outcomes().await;
             let codes = outcomes.into_iter().map(|outcome| match outcome {
                 Some(Ok(_)) => ErrorCode::None,
                 Some(Err(error)) => errors::append(&error),

@@ -137,7 +137,7 @@ impl Edges {
         let mirrored = target.assign_offsets(&batches, end, self.clock.now().wall)?;
         let wait = self.partitions.append_mirrored(target.group, &mirrored);
         if let Some(wait) = wait.map_err(|error| mirror_refusal(&error))? {
-            self.await_acknowledged(wait).await?;
+            await_acknowledged(wait).await?;
         }
 
         if part.start_offset > part.expected_end {
@@ -185,7 +185,7 @@ impl Edges {
             match status.phase {
                 MirrorPhase::Open => {
                     let wait = self.partitions.confirm(&[(group, status.end)], Acks::All);
-                    self.await_acknowledged(wait).await?;
+                    await_acknowledged(wait).await?;
                     if self.partitions.mirror_status(group) == Ok(status) {
                         return Ok(status.end);
                     }
@@ -194,13 +194,6 @@ impl Edges {
                 MirrorPhase::Unopened | MirrorPhase::Changing => sleep(LINK_POLL).await,
             }
         }
-    }
-
-    async fn await_acknowledged(&self, wait: AppendWait) -> Result<(), Refusal> {
-        let outcome = wait.outcome(&self.partitions).await;
-        let outcome = outcome.ok_or_else(|| Refusal::from_code(ErrorCode::RequestTimedOut))?;
-        let refusal = |error: AppendError| Refusal::new(errors::append(&error), error.to_string());
-        outcome.map(drop).map_err(refusal)
     }
 
     async fn validate(
@@ -281,4 +274,11 @@ impl Target {
             end: Offset::ZERO,
         })
     }
+}
+
+async fn await_acknowledged(wait: AppendWait) -> Result<(), Refusal> {
+    let outcome = wait.outcome().await;
+    let outcome = outcome.ok_or_else(|| Refusal::from_code(ErrorCode::RequestTimedOut))?;
+    let refusal = |error: AppendError| Refusal::new(errors::append(&error), error.to_string());
+    outcome.map(drop).map_err(refusal)
 }

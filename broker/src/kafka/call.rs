@@ -1,6 +1,6 @@
 //! The interface of request handlers: the [`Call`] they receive and the [`Reply`] they return.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::rc::Rc;
 
@@ -14,11 +14,13 @@ use tokio::time::Instant;
 
 use super::KafkaApi;
 use super::api::permission::{self, Authorization, Authorize};
+use super::api::records::produce::Appending;
 use super::audit::denials::{DenialSink, Denials};
 pub(super) use super::client::Client;
-use super::inspect::Inspection;
+use super::decode::Decoded;
 use super::rights::Rights;
 use crate::limits::{INLINE_REQUEST_BYTES_MAX, INLINE_RESPONSE_ENTRIES_MAX};
+use crate::net::messages::Payload;
 use crate::net::piece::Piece;
 use crate::records::write::Order;
 use crate::task::pause;
@@ -28,7 +30,7 @@ use crate::telemetry::audit::Actor;
 #[derive(Debug)]
 pub(crate) enum Outcome {
     /// Send these bytes.
-    Frame(Vec<Piece>),
+    Frame(Payload),
     /// Send nothing: a Produce request with `acks=0`.
     NoResponse,
     /// Close the connection: the client broke the protocol, or an unacknowledged produce failed.
@@ -43,11 +45,13 @@ pub(crate) enum Outcome {
 pub(crate) enum Reply {
     Now(Outcome),
     Later(Pin<Box<dyn Future<Output = Outcome>>>),
+    /// A Produce request that waits only for its appends. It needs no future.
+    Appending(Box<Appending>),
     /// A Produce request whose records have not yet been sequenced in their partitions.
     Ordering(Order, Pin<Box<dyn Future<Output = Outcome>>>),
 }
 
-/// An undecoded request, as passed to its handler.
+/// A request, as passed to its handler.
 #[derive(Debug)]
 pub(crate) struct Call {
     pub(crate) kafka: Rc<KafkaApi>,
@@ -55,10 +59,10 @@ pub(crate) struct Call {
     pub(crate) header: RequestHeader,
     /// When its last byte was received.
     pub(crate) received_at: Instant,
-    /// The rest of the frame after the header.
+    /// The rest of the frame after the header, unless that is decoded.
     pub(crate) body: BytesMut,
-    /// The result of validating a Produce request on a network thread.
-    pub(crate) inspection: Option<Inspection>,
+    /// Set if the socket's thread has decoded the request.
+    pub(crate) decoded: Option<Decoded>,
 }
 
 /// The context of a request: the broker, the client connection and the header fields.
@@ -91,11 +95,30 @@ impl Caller {
         header: &RequestHeader,
         is_denied: bool,
     ) -> Outcome {
+        self.settle_denials(response, is_denied);
+        Outcome::response(&self.kafka, response, header)
+    }
+
+    /// Audits the failed ACL checks that the response shows.
+    pub(super) fn settle_denials<R: Response>(&self, response: &R, is_denied: bool) {
         if let Some(denials) = &self.denials {
             denials.settle(response, is_denied);
         }
-        Outcome::response(&self.kafka, response, header)
     }
+}
+
+/// Encodes a response as a frame. The error is the reason for closing the connection.
+pub(super) fn encode<R: Response>(
+    response: &R,
+    version: i16,
+    correlation_id: i32,
+) -> Result<Bytes, String> {
+    let frame = response_frame(response, version, correlation_id);
+    frame.map(BytesMut::freeze).map_err(cannot_encode)
+}
+
+pub(super) fn cannot_encode(error: impl std::fmt::Display) -> String {
+    format!("cannot encode the response: {error}")
 }
 
 impl Outcome {
@@ -120,20 +143,30 @@ impl Outcome {
     }
 
     fn encoded<R: Response>(response: &R, version: i16, correlation_id: i32) -> Self {
-        match response_frame(response, version, correlation_id) {
-            Ok(frame) => Self::bytes(frame.freeze()),
-            Err(error) => Self::Close(format!("cannot encode the response: {error}")),
+        match encode(response, version, correlation_id) {
+            Ok(frame) => Self::bytes(frame),
+            Err(reason) => Self::Close(reason),
         }
     }
 
     pub(crate) fn bytes(frame: Bytes) -> Self {
-        Self::Frame(vec![Piece::Bytes(frame)])
+        Self::Frame(Payload::Encoded(vec![Piece::Bytes(frame)]))
+    }
+
+    /// The bytes to send, or why there are none. This is for callers without a socket.
+    pub(super) fn into_pieces(self) -> Result<Vec<Piece>, String> {
+        match self {
+            Self::Frame(payload) => payload.into_pieces(),
+            Self::NoResponse => Err("no response".to_owned()),
+            Self::Close(reason) => Err(reason),
+            Self::Redirect(reason) => Err(reason.to_owned()),
+        }
     }
 
     /// Bytes that it holds in memory.
     pub(crate) fn memory(&self) -> usize {
         match self {
-            Self::Frame(pieces) => pieces.iter().map(crate::net::piece::memory).sum(),
+            Self::Frame(payload) => payload.memory(),
             Self::NoResponse | Self::Close(_) | Self::Redirect(_) => 0,
         }
     }
@@ -144,10 +177,13 @@ impl Reply {
         Self::Later(Box::pin(future))
     }
 
-    pub(super) async fn outcome(self) -> Outcome {
-        match self {
-            Self::Now(outcome) => outcome,
-            Self::Later(outcome) | Self::Ordering(_, outcome) => outcome.await,
+    pub(super) async fn outcome(mut self) -> Outcome {
+        loop {
+            self = match self {
+                Self::Now(outcome) => return outcome,
+                Self::Later(outcome) | Self::Ordering(_, outcome) => return outcome.await,
+                Self::Appending(mut appending) => poll_fn(|it| appending.poll(it)).await,
+            }
         }
     }
 
@@ -159,7 +195,9 @@ impl Reply {
         };
         match self {
             Self::Now(outcome) => Self::Now(inspected(outcome)),
-            Self::Later(outcome) => Self::later(async { inspected(outcome.await) }),
+            later @ (Self::Later(_) | Self::Appending(_)) => {
+                Self::later(async { inspected(later.outcome().await) })
+            }
             Self::Ordering(order, outcome) => {
                 Self::Ordering(order, Box::pin(async { inspected(outcome.await) }))
             }
@@ -170,12 +208,19 @@ impl Reply {
     pub(crate) fn memory(&self) -> usize {
         match self {
             Self::Now(outcome) => outcome.memory(),
-            Self::Later(_) | Self::Ordering(..) => 0,
+            Self::Later(_) | Self::Appending(_) | Self::Ordering(..) => 0,
         }
     }
 }
 
 impl Call {
+    /// The size of the request after its header.
+    pub(super) fn body_bytes(&self) -> usize {
+        self.decoded
+            .as_ref()
+            .map_or_else(|| self.body.len(), |it| it.bytes)
+    }
+
     /// Decodes the request and builds its context.
     fn decode<R: Request>(self) -> Result<(R, Caller, RequestHeader), Outcome> {
         let Self {
@@ -244,6 +289,22 @@ impl Call {
         R: Authorize<Response: Send + 'static> + 'static,
         F: Future<Output = R::Response> + 'static,
     {
+        self.respond_with(handle, entries, |caller, response, header| {
+            caller.respond(&response, header, false)
+        })
+    }
+
+    /// The same with a `finish` of its own for the authorized response, if that has few entries.
+    pub(super) fn respond_with<R, F>(
+        self,
+        handle: impl FnOnce(R, Caller) -> F + 'static,
+        entries: fn(&R::Response) -> usize,
+        finish: impl FnOnce(&Caller, R::Response, &RequestHeader) -> Outcome + 'static,
+    ) -> Reply
+    where
+        R: Authorize<Response: Send + 'static> + 'static,
+        F: Future<Output = R::Response> + 'static,
+    {
         let is_large = self.body.len() > INLINE_REQUEST_BYTES_MAX && self.peer.login.is_complete();
         let (mut request, caller, header) = match self.decode::<R>() {
             Ok(decoded) => decoded,
@@ -285,11 +346,9 @@ impl Call {
             }
             pause_if(takes_steps).await;
             if is_inline {
-                return caller.respond(&response, &header, false);
+                return finish(&caller, response, &header);
             }
-            if let Some(denials) = &caller.denials {
-                denials.settle(&response, false);
-            }
+            caller.settle_denials(&response, false);
             caller.kafka.metrics.requests.record_errors(&response);
             let (version, id) = (header.version, header.correlation_id);
             encode_elsewhere(Box::new(move || Outcome::encoded(&response, version, id))).await
@@ -305,7 +364,7 @@ async fn pause_if(is_large: bool) {
 
 async fn encode_elsewhere(encode: Box<dyn FnOnce() -> Outcome + Send>) -> Outcome {
     let encoded = spawn_blocking(encode).await;
-    encoded.unwrap_or_else(|error| Outcome::Close(format!("cannot encode the response: {error}")))
+    encoded.unwrap_or_else(|error| Outcome::Close(cannot_encode(error)))
 }
 
 impl std::fmt::Debug for Reply {
@@ -313,6 +372,7 @@ impl std::fmt::Debug for Reply {
         match self {
             Self::Now(outcome) => f.debug_tuple("Now").field(outcome).finish(),
             Self::Later(_) => f.write_str("Later"),
+            Self::Appending(_) => f.write_str("Appending"),
             Self::Ordering(order, _) => f.debug_tuple("Ordering").field(order).finish(),
         }
     }

@@ -39,6 +39,8 @@ pub(crate) struct Client {
     pub(super) redirected_at: Cell<Option<Instant>>,
     /// No request is read before this time, because the client exceeded a quota.
     pub(super) muted_until: Cell<Option<Instant>>,
+    /// When its last request was answered.
+    pub(super) answered_at: Cell<Option<Instant>>,
     pub(super) stall: stalled_producer::Watch,
     /// The name and version of its software, if the node takes client metrics.
     pub(super) software: OnceCell<Box<[String; 2]>>,
@@ -64,6 +66,7 @@ impl Client {
             login,
             redirected_at: Cell::default(),
             muted_until: Cell::default(),
+            answered_at: Cell::default(),
             stall: stalled_producer::Watch::default(),
             software: OnceCell::new(),
             inspector: OnceCell::new(),

@@ -8,14 +8,15 @@ use thalweg_wire::header::{HeaderError, RequestHeader};
 use tracing::Instrument;
 
 use super::api::cluster::alter_balance::gives_up_nodes;
+use super::api::security::sasl_authenticate::step_raw;
 use super::api::topics::incremental_alter_configs::names_loggers;
 use super::call::{Call, Outcome, Reply};
 use super::client::Client;
+use super::decode::Incoming;
 use super::forward::forward;
-use super::inspect::Inspection;
 use super::{KafkaApi, api, audit, listings, request_quota};
 use crate::metrics::RequestStamp;
-use crate::net::channel::Frame;
+use crate::net::messages::Frame;
 use crate::scheduler::turns::attribute_to;
 
 /// Parses a request's header. Returns its stamp for metrics, and either the call or an immediate
@@ -23,38 +24,33 @@ use crate::scheduler::turns::attribute_to;
 pub(crate) fn receive(
     kafka: &Rc<KafkaApi>,
     peer: &Rc<Client>,
-    frame: Frame<Inspection>,
+    frame: Frame<Incoming>,
 ) -> (RequestStamp, Result<Call, Outcome>) {
-    let (mut frame, received_at, inspection) = (frame.bytes, frame.received_at, frame.inspection);
-    if peer.login.is_raw() {
-        let outcome = api::security::sasl_authenticate::step_raw(kafka, peer, &frame);
-        return (
-            RequestStamp {
-                api: None,
-                arrived: received_at,
-            },
-            Err(outcome),
-        );
-    }
-    let call = read_header(&mut frame).map(|header| {
+    let received_at = frame.received_at;
+    let parts = match (frame.request, peer.login.is_raw()) {
+        (Incoming::Undecoded(token), true) => Err(step_raw(kafka, peer, &token)),
+        (Incoming::Decoded(..), true) => Err(Outcome::Close(
+            "a request was received in place of a SASL token".to_owned(),
+        )),
+        (Incoming::Undecoded(mut body), false) => read_header(&mut body).map(|it| (it, body, None)),
+        (Incoming::Decoded(header, decoded), false) => Ok((header, BytesMut::new(), Some(decoded))),
+    };
+    let call = parts.map(|(header, body, decoded)| {
         kafka.metrics.requests.record_request(header.key);
         Call {
             kafka: Rc::clone(kafka),
             peer: Rc::clone(peer),
             header,
             received_at,
-            body: frame,
-            inspection,
+            body,
+            decoded,
         }
     });
-    let api = call.as_ref().ok().map(|call| call.header.key);
-    (
-        RequestStamp {
-            api,
-            arrived: received_at,
-        },
-        call,
-    )
+    let stamp = RequestStamp {
+        api: call.as_ref().ok().map(|call| call.header.key),
+        arrived: received_at,
+    };
+    (stamp, call)
 }
 
 fn read_header(frame: &mut BytesMut) -> Result<RequestHeader, Outcome> {
@@ -79,15 +75,17 @@ pub(crate) fn perform(call: Call) -> Reply {
         correlation = header.correlation_id,
         client = header.client_id.as_deref(),
         peer = %call.peer.address,
-        bytes = call.body.len(),
+        bytes = call.body_bytes(),
     );
     if span.is_disabled() {
         return handle(call);
     }
 
     match span.in_scope(|| handle(call)) {
-        Reply::Later(future) => Reply::Later(Box::pin(future.instrument(span))),
         Reply::Ordering(order, future) => Reply::Ordering(order, Box::pin(future.instrument(span))),
+        later @ (Reply::Later(_) | Reply::Appending(_)) => {
+            Reply::later(later.outcome().instrument(span))
+        }
         now @ Reply::Now(_) => now,
     }
 }
@@ -107,7 +105,7 @@ fn handle(call: Call) -> Reply {
         call.peer.address,
         &call.peer.listener,
         call.received_at,
-        call.body.len(),
+        call.body_bytes(),
     );
     meter(call).inspect(|outcome| {
         span.finish(match outcome {

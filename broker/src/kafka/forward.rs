@@ -93,10 +93,7 @@ pub(crate) fn serve(kafka: Rc<KafkaApi>, forward: Forward) -> Pin<Box<dyn Future
             Ok(reply) => reply.outcome().await,
             Err(outcome) => outcome,
         };
-        match outcome {
-            Outcome::Frame(pieces) => concat_pieces(&pieces),
-            Outcome::NoResponse | Outcome::Close(_) | Outcome::Redirect(_) => Bytes::new(),
-        }
+        concat_pieces(&outcome.into_pieces().unwrap_or_default())
     })
 }
 
@@ -144,14 +141,10 @@ pub(crate) async fn forward_on_behalf<R: Request>(
         },
         received_at: Instant::now(),
         body: body.finish().ok()?,
-        inspection: None,
+        decoded: None,
     };
 
-    let outcome = forward(call).outcome().await;
-    let Outcome::Frame(pieces) = outcome else {
-        return None;
-    };
-
+    let pieces = forward(call).outcome().await.into_pieces().ok()?;
     let frame = concat_pieces(&pieces);
     let frame = frame.slice_ref(frame.get(LENGTH_BYTES..)?);
     let (_, response) = decode_response(&frame, version).ok()?;

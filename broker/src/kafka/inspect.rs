@@ -8,24 +8,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
-use thalweg_wire::ApiKey;
-use thalweg_wire::header::RequestHeader;
 use thalweg_wire::produce::{Produce, TopicKey};
-use tokio::time::Instant;
 
 use super::KafkaApi;
 use crate::limits::INSPECTED_TOPICS_MAX;
 use crate::records::write::{InspectionRules, Summaries};
-
-/// The result of inspecting a Produce request.
-#[derive(Debug)]
-pub(crate) struct Inspection {
-    pub(super) summaries: Summaries,
-    /// The time taken, which counts towards the `request_percentage` quota.
-    pub(super) spent: Duration,
-}
 
 /// The topics of one connection whose batches are inspected.
 #[derive(Debug, Default)]
@@ -90,25 +78,19 @@ impl Inspector {
         }
     }
 
-    /// None unless the frame is a well-formed Produce request.
-    pub(super) fn inspect(&self, frame: &[u8]) -> Option<Inspection> {
-        let (ApiKey::Produce, version, body) = RequestHeader::skip(frame).ok()? else {
-            return None;
-        };
-        let start = Instant::now();
+    /// Summarizes the batches of the topics that have rules.
+    pub(super) fn inspect(&self, request: &Produce) -> Summaries {
         let mut summaries = Summaries::new();
-        for (topic_index, (topic, batches)) in Produce::peek(body, version).ok()?.enumerate() {
-            let Some(rules) = self.rules(&topic) else {
+        for (topic_index, topic) in request.topics.iter().enumerate() {
+            let Some(rules) = self.rules(&topic.topic.key()) else {
                 continue;
             };
-            let found = batches.enumerate().filter_map(|(index, batch)| {
-                Some(((topic_index, index), rules.summarize(batch?)?))
-            });
-            summaries.extend(found);
+            let partitions = topic.partitions.iter().enumerate();
+            summaries.extend(partitions.filter_map(|(index, partition)| {
+                let summary = rules.summarize(partition.records.as_deref()?)?;
+                Some(((topic_index, index), summary))
+            }));
         }
-        Some(Inspection {
-            summaries,
-            spent: start.elapsed(),
-        })
+        summaries
     }
 }

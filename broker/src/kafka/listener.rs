@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::call::Client;
 use super::connection_limits::{Slot, admit};
-use super::{KafkaApi, session};
+use super::{KafkaApi, lifetime};
 use crate::lifecycle::{Lifecycle, Phase};
 use crate::limits::TRANSFER_STALL_MAX;
 use crate::metrics::CloseCategory;
@@ -116,7 +116,7 @@ async fn serve(
         let mut client = Client::new(&kafka, address, listener, login);
         client.advertised = advertised;
         client.is_restricted = kafka.cluster.is_waiting();
-        session::serve(kafka, stream, client, slot.as_ref()).await;
+        lifetime::serve(kafka, stream, client, slot.map(Rc::new)).await;
     }
 }
 

@@ -108,7 +108,7 @@ impl LocalClient {
                 header: self.header::<R>(version),
                 received_at: Instant::now(),
                 body,
-                inspection: None,
+                decoded: None,
             }),
             Err(error) => Reply::Now(Outcome::Close(error.to_string())),
         };
@@ -221,13 +221,9 @@ impl<R: Request> PendingResponse<R> {
     }
 
     pub(crate) async fn reply(self) -> Result<R::Response, RequestError> {
-        let outcome = self.reply.outcome().await;
-        match outcome {
-            Outcome::Frame(pieces) => decode::<R>(&concat_pieces(pieces).await?, self.version),
-            Outcome::NoResponse => Err(RequestError::Closed("no response".to_owned())),
-            Outcome::Close(reason) => Err(RequestError::Closed(reason)),
-            Outcome::Redirect(reason) => Err(RequestError::Closed(reason.to_owned())),
-        }
+        let pieces = self.reply.outcome().await.into_pieces();
+        let frame = concat_pieces(pieces.map_err(RequestError::Closed)?).await?;
+        decode::<R>(&frame, self.version)
     }
 }
 
@@ -306,8 +302,5 @@ async fn respond(kafka: &Rc<KafkaApi>, peer: &Rc<Client>, frame: BytesMut) -> Op
         Ok(reply) => reply.outcome().await,
         Err(outcome) => outcome,
     };
-    match outcome {
-        Outcome::Frame(pieces) => concat_pieces(pieces).await.ok(),
-        Outcome::NoResponse | Outcome::Close(_) | Outcome::Redirect(_) => None,
-    }
+    concat_pieces(outcome.into_pieces().ok()?).await.ok()
 }

@@ -6,10 +6,12 @@ mod audit;
 mod call;
 mod client;
 mod connection_limits;
+mod decode;
 mod dispatch;
 pub(crate) mod forward;
 mod inspect;
 mod internal_client;
+mod lifetime;
 pub(crate) mod listener;
 mod listings;
 pub(crate) mod local;
@@ -19,6 +21,7 @@ mod request_quota;
 mod revocation;
 pub(crate) mod rights;
 mod session;
+mod stage;
 mod stalled_producer;
 mod throttle_field;
 
@@ -29,6 +32,7 @@ use tokio::sync::Notify;
 
 use self::api::records::fetch::session::Sessions;
 use self::api::telemetry::instances::Instances;
+use self::api::topics::metadata::shared::SharedResponses;
 use self::connection_limits::Connections;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
@@ -93,6 +97,8 @@ pub(crate) struct KafkaApi {
     credentials_changed: Notify,
     awaited_commits: stalled_producer::AwaitedCommits,
     listings: listings::Queues,
+    stage: Rc<stage::Stage>,
+    metadata_responses: SharedResponses,
     /// `socket.request.max.bytes`, or what the memory limit allows.
     request_bytes_max: usize,
 }
@@ -124,6 +130,8 @@ impl KafkaApi {
             credentials_changed: Notify::new(),
             awaited_commits: stalled_producer::AwaitedCommits::default(),
             listings: listings::Queues::default(),
+            stage: stage::Stage::start(backend.network),
+            metadata_responses: SharedResponses::default(),
             request_bytes_max: (env.config.socket_request_max_bytes())
                 .min(env.config.memory().largest_request()),
         })

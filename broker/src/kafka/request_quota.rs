@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::call::{Call, Client, Outcome, Reply};
 use super::{KafkaApi, throttle_field};
+use crate::net::messages::Payload;
 use crate::net::piece::Piece;
 use crate::records::write::Order;
 use crate::security::QuotaType;
@@ -36,13 +37,14 @@ pub(super) fn metered(call: Call, handle: fn(Call) -> Reply) -> Reply {
         kafka: Rc::clone(&call.kafka),
         peer: Rc::clone(&call.peer),
         header: call.header.clone(),
-        spent: call
-            .inspection
-            .as_ref()
-            .map_or(Duration::ZERO, |it| it.spent),
+        spent: call.decoded.as_ref().map_or(Duration::ZERO, |it| it.spent),
     };
     match meter.measure(|| handle(call)) {
         Reply::Now(outcome) => Reply::Now(meter.finish(outcome)),
+        Reply::Appending(mut appending) => {
+            appending.throttle(meter.peer.mute(meter.count()));
+            Reply::Appending(appending)
+        }
         Reply::Later(future) => Reply::later(meter.measure_future(future, None)),
         Reply::Ordering(order, future) => Reply::Ordering(
             order.clone(),
@@ -76,21 +78,33 @@ impl Meter {
         self.finish(outcome)
     }
 
-    fn finish(&self, mut outcome: Outcome) -> Outcome {
+    /// Charges the time spent, and returns how long the client has to wait.
+    fn count(&self) -> Duration {
         let client = self.header.client_id.as_deref().unwrap_or_default();
         let micros = usize::try_from(self.spent.as_micros()).unwrap_or(usize::MAX);
-        let wait = self
-            .peer
-            .count(&self.kafka, client, QuotaType::RequestTime, micros.max(1));
+        self.peer
+            .count(&self.kafka, client, QuotaType::RequestTime, micros.max(1))
+    }
+
+    fn finish(&self, outcome: Outcome) -> Outcome {
+        let wait = self.count();
         // As in Kafka, a Produce with acks=0 is not throttled: no response could tell the client.
-        if let Outcome::Frame(pieces) = &mut outcome
-            && let millis @ 1.. = self.peer.mute(wait)
-            && let Some(Piece::Bytes(frame)) = pieces.first_mut()
+        let Outcome::Frame(payload) = outcome else {
+            return outcome;
+        };
+        let millis @ 1.. = self.peer.mute(wait) else {
+            return Outcome::Frame(payload);
+        };
+        let mut pieces = match payload.into_pieces() {
+            Ok(pieces) => pieces,
+            Err(reason) => return Outcome::Close(reason),
+        };
+        if let Some(Piece::Bytes(frame)) = pieces.first_mut()
             && let Some(raised) =
                 throttle_field::raise(frame, self.header.key, self.header.version, millis)
         {
             *frame = raised;
         }
-        outcome
+        Outcome::Frame(Payload::Encoded(pieces))
     }
 }

@@ -1,235 +1,209 @@
-//! Serves one client connection: decides which requests may run concurrently, and sends responses
-//! in request order.
+//! The requests of one connection: decides which may run concurrently, and sends their responses in
+//! request order.
+//!
+//! Two tasks drive a session. The [`super::stage`] of all connections starts Produce requests and
+//! finishes them. The connection's own task, in [`super::lifetime`], starts all others, and polls
+//! what has to wait for more than its appends.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
-use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 
 use thalweg_wire::ApiKey;
-use tokio::sync::futures::Notified;
-use tokio::task::yield_now;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::KafkaApi;
 use super::call::{Call, Client, Outcome, Reply};
 use super::connection_limits::Slot;
+use super::decode::Incoming;
 use super::dispatch::{perform, receive};
-use super::inspect::Inspection;
+use super::inspect::Inspector;
 use super::pipeline::Pipeline;
-use super::revocation::revoked;
 use super::stalled_producer::SILENCE_MAX;
 use crate::limits::{APPENDS_WAITING_BYTES_HIGH, REQUESTS_IN_FLIGHT_MAX};
 use crate::metrics::RequestStamp;
-use crate::net::alarm::Alarm;
-use crate::net::channel::{Channel, Demand};
 use crate::net::close_reason::CloseReason;
-use crate::net::drain::Drain;
+use crate::net::messages::{Closing, Payload, Terms};
+use crate::net::port::Port;
 use crate::net::stream::Stream;
-use crate::scheduler::turns::is_turn_over;
-use crate::task::pause;
 
-struct Session<'a> {
-    /// None on the controller listener.
-    slot: Option<&'a Slot>,
+pub(super) struct Session {
     kafka: Rc<KafkaApi>,
     peer: Rc<Client>,
-    connection: Channel<Inspection>,
-    replies: VecDeque<Reply>,
+    /// None on the controller listener.
+    slot: Option<Rc<Slot>>,
+    pub(super) port: Port<Incoming>,
+    inspector: Arc<Inspector>,
     /// A request that must see the effects of those before it, or waits for the disk to catch up.
-    waiting: Option<(RequestStamp, Call)>,
-    /// The API and arrival time of each reply's request.
-    stamps: VecDeque<RequestStamp>,
+    waiting: Option<(RequestStamp, Box<Call>)>,
+    /// The requests in progress, each with its API and arrival time.
+    replies: VecDeque<(RequestStamp, Reply)>,
+    /// Whether the first reply is a future that has the task's waker.
+    is_head_awaited: bool,
     /// Whether the client pipelines Produce requests.
     pipeline: Pipeline,
-    alarm: Alarm,
+    /// The end of the throttling that the last step has found. Everything in a step goes by this
+    /// one reading, so a throttle that ends meanwhile still wakes the task.
+    pub(super) muted_until: Option<Instant>,
+    /// Why the session must end, until its task takes that.
+    failure: Option<CloseReason>,
+    /// No further request starts or is answered.
+    is_over: bool,
+    /// Schedules a visit of the stage.
+    stage: Waker,
+    task: Waker,
 }
 
-/// Serves a connection until it ends.
-pub(super) async fn serve(
-    kafka: Rc<KafkaApi>,
-    stream: Stream,
-    mut client: Client,
-    slot: Option<&Slot>,
-) {
-    client.has_sendfile = stream.sendfile_socket().is_some();
-    let peer = Rc::new(client);
-    let mut session = Session {
-        slot,
-        kafka: Rc::clone(&kafka),
-        peer: Rc::clone(&peer),
-        connection: Channel::new(&kafka.network, stream),
-        replies: VecDeque::new(),
-        waiting: None,
-        stamps: VecDeque::new(),
-        pipeline: Pipeline::new(kafka.partitions.pipelining_producers()),
-        alarm: Alarm::default(),
-    };
-    let _registration = kafka.network.drain().register();
-    let end = tokio::select! {
-        biased;
-        () = revoked(&kafka, &peer) => CloseReason::Refused(format!("the credentials of {} were removed", peer.login.principal())),
-        end = session.run() => end,
-        () = Slot::evicted(slot) => CloseReason::Refused("max.connections exceeded".to_owned()),
-    };
-    session.peer.stall.end(&kafka.awaited_commits);
-    kafka.shares.connection_closed(session.peer.id);
-    session.connection.close().await;
-    kafka.metrics.connections.record_close(end.category());
-    end.log(session.peer.address);
+/// What a client may send, apart from flow control.
+fn terms_of(kafka: &KafkaApi, peer: &Client) -> Terms {
+    let is_authenticated = peer.login.is_complete();
+    Terms {
+        frame_bytes_max: match is_authenticated {
+            true => kafka.request_bytes_max,
+            false => kafka.request_bytes_max.min(kafka.config.sasl_bytes_max()),
+        },
+        is_authenticated,
+        is_held: false,
+        silence_max: peer.stall.is_active().then_some(SILENCE_MAX),
+    }
 }
 
-impl Session<'_> {
-    async fn run(&mut self) -> CloseReason {
-        let kafka = Rc::clone(&self.kafka);
-        let drain = kafka.network.drain();
-        // It outlives the turns, because joining and leaving a list of all connections touches the
-        // memory of others.
-        let mut drain_changed = pin!(drain.changed());
-        loop {
-            if let Some(until) = drain.deadline(self.peer.redirected_at.get()) {
-                return self.drain(until).await.unwrap_or_else(|end| end);
-            }
-            if let Err(end) = self.turn(drain, drain_changed.as_mut()).await {
-                return end;
-            }
+impl Session {
+    pub(super) fn new(
+        kafka: &Rc<KafkaApi>,
+        peer: &Rc<Client>,
+        slot: Option<Rc<Slot>>,
+        stream: Stream,
+        (id, stage): (usize, Waker),
+    ) -> Self {
+        let inspector = Arc::<Inspector>::default();
+        let shared = Arc::clone(&inspector);
+        let decode = Box::new(move |frame, is_authenticated| match is_authenticated {
+            true => Incoming::decode(frame, &shared),
+            false => Incoming::Undecoded(frame),
+        });
+        let terms = terms_of(kafka, peer);
+        Self {
+            kafka: Rc::clone(kafka),
+            peer: Rc::clone(peer),
+            slot,
+            port: Port::open(&kafka.stage.loops, id, stream, terms, decode),
+            inspector,
+            waiting: None,
+            replies: VecDeque::new(),
+            is_head_awaited: false,
+            pipeline: Pipeline::new(kafka.partitions.pipelining_producers()),
+            muted_until: None,
+            failure: None,
+            is_over: false,
+            stage,
+            task: Waker::noop().clone(),
         }
     }
 
-    /// Sends the outstanding responses at shutdown. A producer that misses the one naming the new
-    /// leader may stall for seconds.
-    async fn drain(&mut self, until: Instant) -> Result<CloseReason, CloseReason> {
-        loop {
-            self.collect_ready()?;
-            self.connection.send(false).await?;
-            if self.replies.is_empty() {
-                break;
-            }
-            let Ok(outcome) = timeout_at(until, head(&mut self.replies)).await else {
-                break;
-            };
-            self.replies.pop_front();
-            self.apply_outcome(outcome)?;
+    /// Does the stage's part of the work, and wakes the task for the rest. Returns true if it
+    /// stopped because the time is over.
+    pub(super) fn visit(&mut self, stop_at: Instant) -> bool {
+        let has_more = self.advance(None, || Instant::now() >= stop_at);
+        if self.port.take_silence() && self.peer.stall.end(&self.kafka.awaited_commits) {
+            let reason = "librdkafka is waiting for a stale group coordinator";
+            self.fail(CloseReason::Redirected(reason));
         }
-        Ok(self.connection.drain(until).await)
+        if self.needs_task() {
+            self.task.wake_by_ref();
+        }
+        has_more
     }
 
-    async fn turn<'a>(
+    fn needs_task(&self) -> bool {
+        let is_future =
+            |(_, reply): &(_, Reply)| matches!(reply, Reply::Later(_) | Reply::Ordering(..));
+        self.is_over
+            || self.port.has_input_ended()
+            || self.port.is_closed()
+            || self.waiting.is_some()
+            || self.port.peek().is_some_and(|next| !next.is_produce())
+            || !self.is_head_awaited && self.replies.front().is_some_and(is_future)
+            || self.muted_until.is_some()
+            || self.drain_deadline().is_some()
+    }
+
+    /// Makes the stage wake this task from now on.
+    pub(super) fn set_task(&mut self, context: &Context<'_>) {
+        self.task.clone_from(context.waker());
+    }
+
+    /// Finishes and starts requests until none can, or until `is_time_over`, which the result says.
+    /// Without the context of the connection's task, it starts only Produce and polls no future.
+    pub(super) fn advance(
         &mut self,
-        drain: &'a Drain,
-        mut drain_changed: Pin<&mut Notified<'a>>,
-    ) -> Result<(), CloseReason> {
-        let has_more = self.dispatch_frames()?;
-        self.collect_ready()?;
-        self.connection.send(self.is_idle()).await?;
-        self.offload();
-
-        // Read first: a throttle that ends between the checks below must still wake this
-        // connection.
-        let muted_until = self.peer.throttled_until();
-        if has_more && self.may_dispatch() {
-            // A fetch that found too little has to begin its wait before other tasks append.
-            self.collect_completed().await?;
-            self.connection.send(self.is_idle()).await?;
-            // Requests that complete immediately never yield, and would starve the shard thread's
-            // other connections.
-            yield_now().await;
-            return Ok(());
-        }
-
-        // A response of this turn may have redirected the client.
-        if drain.deadline(self.peer.redirected_at.get()).is_some() {
-            return Ok(());
-        }
-
-        let is_idle = self.is_idle();
-        if is_idle {
-            self.connection.release_buffer();
-        }
-        let may_read = self.may_read();
-        let demand = Demand { may_read, is_idle };
-        let deadline = self.connection.next_check(demand);
-        let last_activity = self.connection.last_activity();
-        let may_stall = is_idle && may_read && self.peer.stall.is_active();
-        let stalled_at = may_stall.then(|| last_activity + SILENCE_MAX);
-        let wake_at = [muted_until, stalled_at, deadline]
-            .into_iter()
-            .flatten()
-            .min();
-
-        tokio::select! {
-            biased;
-            outcome = head(&mut self.replies), if !self.replies.is_empty() => {
-                self.replies.pop_front();
-                self.apply_outcome(outcome)?;
-                self.collect_completed().await?;
+        mut task: Option<&mut Context<'_>>,
+        is_time_over: impl Fn() -> bool,
+    ) -> bool {
+        let mut has_more = false;
+        while !self.is_over {
+            // This follows every start: a fetch that found too little has to begin its wait before
+            // other tasks append.
+            self.finish_ready(task.as_deref_mut());
+            self.muted_until = self.peer.throttled_until();
+            if has_more || !self.start_next(task.is_some()) {
+                break;
             }
-            readable = self.connection.readable(), if may_read => {
-                readable?;
-                self.connection.receive()?;
-                pause().await;
-            }
-            () = self.kafka.partitions.capacity_available(), if !may_read => {}
-            () = drain_changed.as_mut() => drain_changed.set(drain.changed()),
-            () = self.alarm.wait(wake_at) => {
-                // A network thread may have received a part of a request meanwhile.
-                let is_silent = wake_at == stalled_at && self.connection.last_activity() == last_activity;
-                if is_silent && self.peer.stall.end(&self.kafka.awaited_commits) {
-                    return Err(CloseReason::Redirected("librdkafka is waiting for a stale group coordinator"));
-                }
-                if wake_at == deadline {
-                    self.connection.check_deadline(demand)?;
-                }
-            }
+            has_more = self.port.peek().is_some() && is_time_over();
         }
-
-        Ok(())
+        let is_held = self.waiting.is_some() || self.is_full_or_muted();
+        self.port.set_terms(Terms {
+            is_held,
+            ..terms_of(&self.kafka, &self.peer)
+        });
+        has_more
     }
 
-    /// Only authenticated connections that move records go to a network thread. For the small
-    /// requests of the others the handoff would cost as much as it saves, and they would distort
-    /// the balance between the threads.
-    fn note_request(&self, api: Option<ApiKey>) {
-        let moves_records = matches!(
-            api,
-            Some(ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch)
-        );
-        let has_threads = !self.kafka.network.threads().all().is_empty();
-        if moves_records && has_threads && self.peer.login.is_complete() {
-            self.peer.inspector.get_or_init(Arc::default);
+    /// Ends the session. The first reason counts.
+    pub(super) fn fail(&mut self, reason: CloseReason) {
+        if !std::mem::replace(&mut self.is_over, true) {
+            self.failure = Some(reason);
+            self.task.wake_by_ref();
         }
     }
 
-    /// Moves the socket to a network thread once `note_request` has selected the connection.
-    fn offload(&mut self) {
-        if let Some(inspector) = self.peer.inspector.get()
-            && self.connection.is_inline()
-        {
-            let inspector = Arc::clone(inspector);
-            let inspect = move |frame: &[u8]| inspector.inspect(frame);
-            let (network, bytes_max) = (&self.kafka.network, self.kafka.request_bytes_max);
-            self.connection.offload(network, bytes_max, inspect);
-        }
+    /// Why the session has ended, if it has. Requests that came before the end of the input are
+    /// started first.
+    pub(super) fn take_end(&mut self) -> Option<CloseReason> {
+        let is_done = self.port.has_input_ended() && self.waiting.is_none();
+        let end = self.take_failure();
+        end.or_else(|| (is_done || self.port.is_closed()).then(|| self.port.take_end()))
     }
 
-    fn is_idle(&self) -> bool {
-        self.replies.is_empty() && self.waiting.is_none()
+    pub(super) fn take_failure(&mut self) -> Option<CloseReason> {
+        self.failure.take()
     }
 
-    fn is_disk_behind(&self) -> bool {
-        self.kafka.partitions.appends_waiting_bytes() >= APPENDS_WAITING_BYTES_HIGH
+    /// Drops the requests in progress, and begins to close the socket.
+    pub(super) fn close(&mut self, closing: Closing) {
+        (self.is_over, self.waiting) = (true, None);
+        self.replies.clear();
+        self.port.close(closing);
     }
 
-    /// Whether another request may start. It may not while too many are in flight, the client is
-    /// muted, too many response bytes are unsent, or a request is waiting for earlier ones.
-    fn may_dispatch(&self) -> bool {
-        let waits = |(stamp, _): &(RequestStamp, Call)| self.must_wait(stamp);
-        self.replies.len() < REQUESTS_IN_FLIGHT_MAX
-            && self.peer.throttled_until().is_none()
-            && self.connection.has_room_for_responses()
-            && !self.waiting.as_ref().is_some_and(waits)
+    /// The time by which the connection must close, if the node is draining it.
+    pub(super) fn drain_deadline(&self) -> Option<Instant> {
+        let drain = self.kafka.network.drain();
+        drain.deadline(self.peer.redirected_at.get())
+    }
+
+    pub(super) fn has_replies(&self) -> bool {
+        !self.replies.is_empty()
+    }
+
+    /// Whether a request waits for earlier ones or for the disk.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.waiting.is_some()
+    }
+
+    fn is_full_or_muted(&self) -> bool {
+        self.replies.len() >= REQUESTS_IN_FLIGHT_MAX || self.muted_until.is_some()
     }
 
     /// Whether a request must wait for earlier ones. Kafka processes a connection's requests one at
@@ -238,137 +212,127 @@ impl Session<'_> {
     /// neither another Produce nor a Fetch, which changes nothing, can observe the overlap. A
     /// Produce that waits for a transaction coordinator has no fixed order yet.
     ///
-    /// Produce also waits for the disk. Pausing the reads is not enough: many connections can
-    /// complete a request at once.
-    fn must_wait(&self, stamp: &RequestStamp) -> bool {
-        let mut unfinished = (self.replies.iter().zip(&self.stamps))
-            .filter(|(reply, _)| !matches!(reply, Reply::Now(_)));
+    /// Produce also waits for the disk.
+    fn must_wait(&self, api: Option<ApiKey>) -> bool {
+        let mut replies = self.replies.iter();
+        if api != Some(ApiKey::Produce) {
+            return replies.any(|(_, reply)| !matches!(reply, Reply::Now(_)));
+        }
+        self.kafka.partitions.appends_waiting_bytes() >= APPENDS_WAITING_BYTES_HIGH
+            || replies.any(|(ahead, reply)| match reply {
+                Reply::Now(_) | Reply::Appending(_) => false,
+                Reply::Ordering(order, _) => !order.is_fixed(),
+                Reply::Later(_) => !matches!(ahead.api, Some(ApiKey::Produce | ApiKey::Fetch)),
+            })
+    }
+
+    /// Starts the next request if it may start, and returns whether it has.
+    fn start_next(&mut self, is_task: bool) -> bool {
+        let is_mine = match &self.waiting {
+            Some((stamp, _)) => is_task || stamp.api == Some(ApiKey::Produce),
+            None => (self.port.peek()).is_some_and(|next| is_task || next.is_produce()),
+        };
+        if !is_mine
+            || self.is_over
+            || self.is_full_or_muted()
+            || !self.port.has_room_for_responses()
+            || self.drain_deadline().is_some()
+        {
+            return false;
+        }
+        let Some((stamp, call)) = self.next_call() else {
+            return false;
+        };
+
+        let reply = call.map_or_else(Reply::Now, perform);
         if stamp.api == Some(ApiKey::Produce) {
-            self.is_disk_behind()
-                || unfinished.any(|(reply, ahead)| match reply {
-                    Reply::Ordering(order, _) => !order.is_fixed(),
-                    Reply::Now(_) | Reply::Later(_) => {
-                        !matches!(ahead.api, Some(ApiKey::Produce | ApiKey::Fetch))
-                    }
-                })
-        } else {
-            unfinished.next().is_some()
+            self.pipeline.on_request();
         }
+        self.port.reserve(reply.memory());
+        self.replies.push_back((stamp, reply));
+        self.offload_after(stamp.api);
+        true
     }
 
-    /// Whether to read from the socket. Reading pauses while no request may start, the disk is
-    /// behind, or the budget for large requests is used up.
-    fn may_read(&mut self) -> bool {
-        self.may_dispatch() && !self.is_disk_behind() && self.connection.has_room_for_requests()
-    }
-
-    /// Unauthenticated clients have a lower frame size limit.
-    fn frame_bytes_max(&self) -> usize {
-        let bytes_max = self.kafka.request_bytes_max;
-        if self.peer.login.is_complete() {
-            bytes_max
-        } else {
-            bytes_max.min(self.kafka.config.sasl_bytes_max())
+    /// The next request, or its immediate outcome. `None` if it has to wait.
+    fn next_call(&mut self) -> Option<(RequestStamp, Result<Call, Outcome>)> {
+        if let Some((stamp, _)) = &self.waiting {
+            let may_start = !self.must_wait(stamp.api);
+            let (stamp, call) = self.waiting.take_if(|_| may_start)?;
+            return Some((stamp, Ok(*call)));
         }
-    }
-
-    /// Dispatches complete frames. Returns true if it stopped because no more requests may start, or
-    /// because the turn is over.
-    fn dispatch_frames(&mut self) -> Result<bool, CloseReason> {
-        while self.may_dispatch() {
-            let (stamp, call) = match self.waiting.take() {
-                Some((stamp, call)) => (stamp, Ok(call)),
-                None => match self.connection.next_frame(self.frame_bytes_max())? {
-                    Some(frame) => receive(&self.kafka, &self.peer, frame),
-                    None => return Ok(false),
-                },
-            };
-            if let Some(slot) = self.slot {
-                slot.note_use();
+        let limit = terms_of(&self.kafka, &self.peer).frame_bytes_max;
+        let frame = self.port.next_frame(limit);
+        let frame = frame.map_err(|reason| self.fail(reason)).ok()??;
+        if let Some(slot) = &self.slot {
+            slot.note_use();
+        }
+        match receive(&self.kafka, &self.peer, frame) {
+            (stamp, Ok(call)) if self.must_wait(stamp.api) => {
+                self.waiting = Some((stamp, Box::new(call)));
+                None
             }
-            self.note_request(stamp.api);
+            received => Some(received),
+        }
+    }
 
-            let reply = match call {
-                Ok(call) if self.must_wait(&stamp) => {
-                    self.waiting = Some((stamp, call));
-                    return Ok(true);
+    /// Only authenticated connections that move records go to a network thread. For the small
+    /// requests of the others the handoff would cost as much as it saves, and they would distort
+    /// the balance between the threads.
+    fn offload_after(&mut self, api: Option<ApiKey>) {
+        let moves_records = matches!(
+            api,
+            Some(ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch)
+        );
+        if moves_records && self.peer.login.is_complete() && self.port.offload() {
+            let inspector = || Arc::clone(&self.inspector);
+            self.peer.inspector.get_or_init(inspector);
+        }
+    }
+
+    /// Responds to the oldest requests, as far as they are complete. Later ones are not polled.
+    fn finish_ready(&mut self, mut task: Option<&mut Context<'_>>) {
+        while !self.is_over
+            && let Some((_, reply)) = self.replies.front_mut()
+        {
+            match (&mut *reply, task.as_deref_mut()) {
+                (Reply::Now(outcome), _) => self.port.release(outcome.memory()),
+                (Reply::Appending(appending), _) => {
+                    let Poll::Ready(next) = appending.poll(&Context::from_waker(&self.stage))
+                    else {
+                        return;
+                    };
+                    *reply = next;
                 }
-                Ok(call) => perform(call),
-                Err(outcome) => Reply::Now(outcome),
-            };
-            if stamp.api == Some(ApiKey::Produce) {
-                self.pipeline.on_request();
+                (Reply::Later(future) | Reply::Ordering(_, future), Some(task)) => {
+                    let polled = future.as_mut().poll(task);
+                    self.is_head_awaited = polled.is_pending();
+                    let Poll::Ready(outcome) = polled else {
+                        return;
+                    };
+                    *reply = Reply::Now(outcome);
+                }
+                (Reply::Later(_) | Reply::Ordering(..), None) => return,
             }
-            self.stamps.push_back(stamp);
-            self.connection.reserve(reply.memory());
-            self.replies.push_back(reply);
-            if is_turn_over() {
-                break;
+            let is_complete = |(_, reply): &mut (_, Reply)| matches!(reply, Reply::Now(_));
+            if let Some((stamp, Reply::Now(outcome))) = self.replies.pop_front_if(is_complete) {
+                self.respond(stamp, outcome);
             }
         }
-
-        Ok(true)
     }
 
-    /// Moves immediate responses to the output, so that one write sends them all.
-    fn collect_ready(&mut self) -> Result<(), CloseReason> {
-        while let Some(Reply::Now(_)) = self.replies.front() {
-            if let Some(Reply::Now(outcome)) = self.replies.pop_front() {
-                self.connection.release(outcome.memory());
-                self.apply_outcome(outcome)?;
-            }
+    fn respond(&mut self, stamp: RequestStamp, outcome: Outcome) {
+        if stamp.api == Some(ApiKey::Produce) {
+            self.pipeline.on_response();
         }
-        Ok(())
-    }
-
-    /// Collects the deferred responses that are also ready. Requests that shared a journal block
-    /// complete together, so one write can send their responses.
-    async fn collect_completed(&mut self) -> Result<(), CloseReason> {
-        while let Some(outcome) = head_if_ready(&mut self.replies).await {
-            self.replies.pop_front();
-            self.apply_outcome(outcome)?;
-        }
-        Ok(())
-    }
-
-    fn apply_outcome(&mut self, outcome: Outcome) -> Result<(), CloseReason> {
-        if let Some(stamp) = self.stamps.pop_front() {
-            if stamp.api == Some(ApiKey::Produce) {
-                self.pipeline.on_response();
-            }
-            self.kafka
-                .metrics
-                .requests
-                .record_response(stamp, Instant::now());
-        }
+        let now = Instant::now();
+        self.kafka.metrics.requests.record_response(stamp, now);
+        self.peer.answered_at.set(Some(now));
         match outcome {
-            Outcome::Frame(pieces) => self.connection.push(pieces),
-            Outcome::NoResponse => {}
-            Outcome::Close(reason) => return Err(CloseReason::Refused(reason)),
-            Outcome::Redirect(reason) => return Err(CloseReason::Redirected(reason)),
+            Outcome::Frame(payload) => self.port.respond(payload),
+            Outcome::NoResponse => self.port.respond(Payload::Encoded(Vec::new())),
+            Outcome::Close(reason) => self.fail(CloseReason::Refused(reason)),
+            Outcome::Redirect(reason) => self.fail(CloseReason::Redirected(reason)),
         }
-        Ok(())
-    }
-}
-
-/// Waits for the first reply; later ones are not polled.
-async fn head(replies: &mut VecDeque<Reply>) -> Outcome {
-    poll_fn(|context| poll_head(replies, context)).await
-}
-
-/// The first reply, if it is ready.
-async fn head_if_ready(replies: &mut VecDeque<Reply>) -> Option<Outcome> {
-    poll_fn(|context| match poll_head(replies, context) {
-        Poll::Ready(outcome) => Poll::Ready(Some(outcome)),
-        Poll::Pending => Poll::Ready(None),
-    })
-    .await
-}
-
-fn poll_head(replies: &mut VecDeque<Reply>, context: &mut Context<'_>) -> Poll<Outcome> {
-    match replies.front_mut() {
-        Some(Reply::Later(future) | Reply::Ordering(_, future)) => future.as_mut().poll(context),
-        // Immediate responses go through `collect_ready`, which releases their memory.
-        Some(Reply::Now(_)) | None => Poll::Pending,
     }
 }

@@ -287,7 +287,7 @@ impl MirrorFetcher {
     /// [`Self::partitions_led_by`] detects the appends that failed.
     async fn commit(&self, appends: Vec<AppendWait>, broker: i32) {
         for append in appends {
-            append.outcome(&self.partitions).await;
+            append.outcome().await;
         }
 
         self.for_each(|_, slot| {

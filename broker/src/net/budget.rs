@@ -60,21 +60,9 @@ impl RequestShare {
         self.charge.set(counted);
     }
 
-    /// Takes over requests from `source`, with its overdraft. `bytes` is this share's new total.
-    pub(super) fn take_over(&mut self, source: &mut Self, bytes: usize) {
-        self.hold(bytes);
-        if source.permit.is_some() {
-            self.permit = source.permit.take();
-        }
-    }
-
-    pub(super) fn is_charged(&self) -> bool {
-        self.charge.held() > 0
-    }
-
     /// Whether the budget is used up and this connection holds some of it.
-    pub(super) fn is_exhausted(&self) -> bool {
-        self.is_charged() && self.charge.total() >= self.bytes_max
+    fn is_exhausted(&self) -> bool {
+        self.charge.held() > 0 && self.charge.total() >= self.bytes_max
     }
 
     /// How large the connection's buffer may become with its next read. Without room in the budget

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -12,7 +13,6 @@ use super::Network;
 use super::budget::RequestShare;
 use super::charge::Charge;
 use super::close_reason::CloseReason;
-use super::exchange::Demand;
 use super::input::Input;
 use super::output::Output;
 use super::pace::Pace;
@@ -24,6 +24,14 @@ use crate::limits::{SMALL_RESPONSE_BYTES, TRANSFER_STALL_MAX, UNREAD_RESPONSE_CH
 use crate::memory::MemoryLimit;
 use crate::metrics::Transfers;
 use crate::task::pause;
+
+/// What decides which deadline applies.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Demand {
+    pub(super) may_read: bool,
+    /// No request is in progress.
+    pub(super) is_idle: bool,
+}
 
 /// The transport of a connection, on the shard thread or on a network thread.
 pub(crate) struct Connection {
@@ -82,8 +90,8 @@ impl Connection {
         self.last_activity
     }
 
-    pub(crate) async fn readable(&self) -> io::Result<()> {
-        self.stream.readable().await
+    pub(super) fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stream.poll_readable(context)
     }
 
     /// The next complete frame that was received.
@@ -99,26 +107,15 @@ impl Connection {
         self.input.is_inside_frame()
     }
 
-    /// Whether [`Self::release_buffer`] may have something to release.
-    pub(super) fn holds_buffer(&self) -> bool {
-        self.input.has_buffer() || self.requests.is_charged()
-    }
-
     /// No request is in progress: returns the receive buffer to the pool, unless a frame has begun.
     pub(crate) fn release_buffer(&mut self) {
-        self.count_requests();
+        self.count_requests(0);
         self.input.shrink();
     }
 
-    /// Stops counting the frames that were taken.
-    fn count_requests(&mut self) {
-        self.requests.hold(self.input.committed());
-    }
-
-    /// Transfers the charge for the extracted frames to `share`. `bytes` is that share's new total.
-    pub(super) fn pass_requests(&mut self, share: &mut RequestShare, bytes: usize) {
-        share.take_over(&mut self.requests, bytes);
-        self.count_requests();
+    /// Stops counting the frames that were taken, except for the `queued` bytes of them.
+    fn count_requests(&mut self, queued: usize) {
+        self.requests.hold(self.input.committed() + queued);
     }
 
     pub(crate) fn has_room_for_requests(&mut self) -> bool {
@@ -127,11 +124,6 @@ impl Connection {
             return true;
         }
         self.requests.may_grow(self.input.is_inside_frame())
-    }
-
-    /// Bytes of unsent responses in memory.
-    pub(super) fn unsent_memory(&self) -> usize {
-        self.output.memory()
     }
 
     /// Queues a frame for the next [`Self::send`].
@@ -184,8 +176,8 @@ impl Connection {
         }
     }
 
-    /// Reads the available bytes, and returns their count.
-    pub(crate) fn receive(&mut self) -> Result<usize, CloseReason> {
+    /// Reads the available bytes. `queued` counts those of earlier frames that wait in a queue.
+    pub(crate) fn receive(&mut self, queued: usize) -> Result<(), CloseReason> {
         let bytes_max = (self.requests).claim_buffer(|limit| self.input.next_committed(limit));
         match self.input.try_read_within(&mut self.stream, bytes_max) {
             Ok(0) if self.input.is_inside_frame() => Err(CloseReason::Truncated),
@@ -196,12 +188,12 @@ impl Connection {
                 if let Some(pace) = &mut self.pace {
                     pace.on_progress(read);
                 }
-                self.count_requests();
-                Ok(read)
+                self.count_requests(queued);
+                Ok(())
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                self.count_requests();
-                Ok(0)
+                self.count_requests(queued);
+                Ok(())
             }
             Err(error) if error.kind() == io::ErrorKind::OutOfMemory => Err(CloseReason::Refused(
                 "the node has no memory for this request now".to_owned(),
@@ -210,13 +202,37 @@ impl Connection {
         }
     }
 
-    pub(crate) async fn send(&mut self) -> Result<(), CloseReason> {
-        if self.output.is_empty() && !self.stream.holds_output() {
-            return Ok(());
-        }
+    fn is_all_sent(&self) -> bool {
+        self.output.is_empty() && !self.stream.holds_output()
+    }
 
+    fn try_send(&mut self) -> io::Result<usize> {
+        let sent = self.output.try_send(&mut self.stream)?;
+        self.transfers.sent(sent);
+        self.count_responses();
+        if self.is_all_sent() {
+            self.output.shrink();
+            self.last_activity = Instant::now();
+        }
+        Ok(sent)
+    }
+
+    /// Sends small responses with one system call. Returns whether nothing is left for
+    /// [`Self::send`].
+    pub(super) fn send_at_once(&mut self) -> Result<bool, CloseReason> {
+        if self.output.starts_in_memory()
+            && self.output.memory() <= SMALL_RESPONSE_BYTES
+            && let Err(error) = self.try_send()
+            && error.kind() != io::ErrorKind::WouldBlock
+        {
+            return Err(error.into());
+        }
+        Ok(self.is_all_sent())
+    }
+
+    pub(crate) async fn send(&mut self) -> Result<(), CloseReason> {
         let mut pace = None;
-        while !self.output.is_empty() || self.stream.holds_output() {
+        while !self.is_all_sent() {
             let cold = self.output.cold();
             if let Some(ahead) = self.output.read_ahead() {
                 self.read_ahead.start(ahead).await;
@@ -225,12 +241,10 @@ impl Connection {
                 let read = spawn_blocking(|| cold.read()).await;
                 self.output.warmed(&read.map_err(io::Error::other)??);
             }
-            match self.output.try_send(&mut self.stream) {
+            match self.try_send() {
                 Ok(sent) => {
                     pace.iter_mut()
                         .for_each(|pace: &mut Pace| pace.on_progress(sent));
-                    self.transfers.sent(sent);
-                    self.count_responses();
                     if !self.output.is_empty() {
                         pause().await;
                     }
@@ -244,9 +258,6 @@ impl Connection {
                 Err(error) => return Err(error.into()),
             }
         }
-
-        self.output.shrink();
-        self.last_activity = Instant::now();
         Ok(())
     }
 

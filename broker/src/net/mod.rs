@@ -1,28 +1,30 @@
 //! Transport: sockets, TLS, framing and memory budgets. Nothing here knows what a frame means.
 //!
-//! A [`connection::Connection`] starts on the shard thread, and its [`channel::Channel`] can move
-//! it to a network thread.
+//! A client's connection has two halves. Its [`socket::Socket`] is in one of the [`loops`], at first
+//! that of the shard thread. Its [`port::Port`] stays on the shard thread.
 
 pub(crate) mod alarm;
 pub(crate) mod budget;
 mod buffers;
-pub(crate) mod channel;
 pub(crate) mod charge;
 pub(crate) mod close_reason;
 mod cold_read;
 mod connection;
 pub(crate) mod descriptors;
 pub(crate) mod drain;
-mod exchange;
 pub(crate) mod input;
 pub(crate) mod listener;
+pub(crate) mod loops;
+pub(crate) mod mailbox;
+pub(crate) mod messages;
 pub(crate) mod output;
 pub(crate) mod pace;
 pub(crate) mod piece;
-mod pump;
+pub(crate) mod port;
 mod read_ahead;
 mod relief;
-mod remote;
+pub(crate) mod rounds;
+mod socket;
 pub(crate) mod stream;
 pub(crate) mod threads;
 pub(crate) mod tls;

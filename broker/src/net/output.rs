@@ -45,6 +45,10 @@ impl Output {
         self.pieces.is_empty()
     }
 
+    pub(super) fn starts_in_memory(&self) -> bool {
+        matches!(self.pieces.front(), Some(Piece::Bytes(_)))
+    }
+
     /// Bytes that wait in memory, including the queue itself.
     pub(crate) fn memory(&self) -> usize {
         self.memory + self.pieces.len() * size_of::<Piece>()

@@ -1,8 +1,10 @@
 //! A connection's byte stream, either plaintext or TLS.
 
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::Shutdown;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -62,9 +64,13 @@ impl Stream {
     /// Waits until there is something to read. If there always is, other tasks still get their
     /// turn.
     pub(crate) async fn readable(&self) -> io::Result<()> {
+        cooperative(poll_fn(|context| self.poll_readable(context))).await
+    }
+
+    pub(super) fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
-            Self::Plain(socket) => cooperative(socket.readable()).await,
-            Self::Tls(stream) => cooperative(stream.readable()).await,
+            Self::Tls(stream) if stream.holds_input() => Poll::Ready(Ok(())),
+            Self::Plain(_) | Self::Tls(_) => self.shared_socket().poll_read_ready(context),
         }
     }
 

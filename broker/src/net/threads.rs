@@ -34,6 +34,7 @@ pub(crate) struct Threads {
 
 #[derive(Debug)]
 pub(crate) struct NetworkThread {
+    pub(super) index: usize,
     pub(crate) name: String,
     pub(crate) transfers: Arc<Transfers>,
     id: ThreadId,
@@ -115,6 +116,7 @@ impl NetworkThread {
             }
         })?;
         Ok(Self {
+            index,
             name,
             transfers: Arc::default(),
             id: id.recv().map_err(io::Error::other)?,
@@ -125,12 +127,22 @@ impl NetworkThread {
 
     /// Runs the task of a connection. If the thread has ended, the task is dropped.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut counted = Charge::new(&self.connections);
-        counted.set(1);
-        let _dropped = self.tasks.send(Box::pin(async move {
+        let counted = self.count_connection();
+        self.spawn_uncounted(async move {
             task.await;
             drop(counted);
-        }));
+        });
+    }
+
+    pub(super) fn spawn_uncounted(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let _dropped = self.tasks.send(Box::pin(task));
+    }
+
+    /// Counts a connection until the result is dropped.
+    pub(super) fn count_connection(&self) -> Charge {
+        let mut counted = Charge::new(&self.connections);
+        counted.set(1);
+        counted
     }
 
     pub(crate) fn connections(&self) -> usize {

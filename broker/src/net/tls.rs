@@ -124,11 +124,9 @@ impl TlsStream {
         &self.socket
     }
 
-    pub(super) async fn readable(&self) -> io::Result<()> {
-        if self.plaintext_bytes > 0 || !self.surplus.is_empty() || self.is_closed {
-            return Ok(());
-        }
-        self.socket.readable().await
+    /// Whether a read would return something without the socket.
+    pub(super) fn holds_input(&self) -> bool {
+        self.plaintext_bytes > 0 || !self.surplus.is_empty() || self.is_closed
     }
 
     pub(super) async fn writable(&self) -> io::Result<()> {

@@ -1,7 +1,10 @@
 //! Tracks in-flight appends. A request waits once for all of its partitions.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
 
 use thalweg_log::GroupId;
 use thalweg_log::disk::RealDisk;
@@ -10,11 +13,11 @@ use thalweg_model::{LeaderEpoch, Offset, ProducerId};
 use thalweg_replica::{
     AccessError, Acks, AppendError, Appended, Deletion, Origin, Shard, Ticket, TierChange,
 };
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Partitions;
 use crate::limits::LOCAL_DURABILITY_POLL;
+use crate::net::alarm::Alarm;
 
 /// The result of one partition's append; `None` if it has not completed.
 pub(crate) type Outcome = Option<Result<Appended, AppendError>>;
@@ -26,92 +29,94 @@ pub(crate) struct Part {
     pub(crate) outcome: Outcome,
 }
 
-/// The requests with appends in flight.
+/// The requests whose results have not been collected. They share one timer.
 #[derive(Debug, Default)]
 pub(crate) struct Appends {
     next_request: u64,
     pending: BTreeMap<u64, PendingRequest>,
+    /// No request expires before this.
+    next_expiry: Option<Instant>,
+    /// The task of [`expire_requests`].
+    timer: Option<Waker>,
 }
 
 #[derive(Debug)]
 struct PendingRequest {
     parts: Vec<Part>,
+    /// The parts that are still awaited.
     remaining: usize,
-    done: oneshot::Sender<Vec<Part>>,
+    expires_at: Option<Instant>,
+    waiter: Option<Waker>,
 }
 
 /// Appends whose order is fixed and whose outcome is awaited.
 #[derive(Debug)]
 pub(crate) struct AppendWait {
     request: u64,
-    done: oneshot::Receiver<Vec<Part>>,
+    appends: Rc<RefCell<Appends>>,
     /// The indexes of the appends that failed immediately with a retriable error.
     pub(crate) refused: Vec<u32>,
 }
 
-impl Appends {
-    fn open(&mut self, groups: impl ExactSizeIterator<Item = GroupId>) -> AppendWait {
-        self.next_request += 1;
-        let (sender, done) = oneshot::channel();
-        let remaining = groups.len();
-        let outcome = None;
-        let pending = PendingRequest {
-            parts: groups
-                .map(|group| Part {
-                    group,
-                    outcome: outcome.clone(),
-                })
-                .collect(),
-            remaining,
-            done: sender,
-        };
-
-        self.pending.insert(self.next_request, pending);
-        AppendWait {
-            request: self.next_request,
-            done,
-            refused: Vec::new(),
+impl PendingRequest {
+    fn set_remaining(&mut self, remaining: usize) {
+        self.remaining = remaining;
+        if let Some(waiter) = self.waiter.take_if(|_| remaining == 0) {
+            waiter.wake();
         }
     }
+}
 
+impl Appends {
     /// Records an append's result. The last result of a request wakes its waiter.
     pub(crate) fn complete(&mut self, ticket: Ticket, result: Result<Appended, AppendError>) {
         let Some(pending) = self.pending.get_mut(&ticket.request) else {
             return;
         };
         let part = usize::try_from(ticket.part).expect("a part is an index");
-        if pending.parts[part].outcome.replace(result).is_none() {
-            pending.remaining -= 1;
-        }
-        if pending.remaining == 0 {
-            let pending = self
-                .pending
-                .remove(&ticket.request)
-                .expect("it was just found");
-            // The receiver is dropped when its connection closes.
-            let _closed = pending.done.send(pending.parts);
+        if pending.remaining > 0 && pending.parts[part].outcome.replace(result).is_none() {
+            pending.set_remaining(pending.remaining - 1);
         }
     }
 
-    /// Stops tracking a request, and returns its results so far.
-    fn abandon(&mut self, request: u64) -> Vec<Part> {
-        self.pending
-            .remove(&request)
-            .map(|pending| pending.parts)
-            .unwrap_or_default()
+    /// Ends the waits whose time is over.
+    ///
+    /// The time limits only the wait for other replicas. The local disk is awaited indefinitely,
+    /// because after a timeout the client would resend a batch that is about to be stored. A full
+    /// disk is the exception: an operator has to free space, and clients should get an error.
+    fn expire(&mut self, shard: &Shard<RealDisk>, now: Instant) {
+        self.next_expiry = None;
+        for (&request, pending) in &mut self.pending {
+            let Some(mut expiry) = pending.expires_at.filter(|_| pending.remaining > 0) else {
+                continue;
+            };
+            if expiry <= now {
+                let is_unsynced = |(part, it): (u32, &Part)| {
+                    it.outcome.is_none() && !shard.is_durable(it.group, Ticket { request, part })
+                };
+                if shard.lacks_room() || !(0..).zip(&pending.parts).any(is_unsynced) {
+                    pending.set_remaining(0);
+                    continue;
+                }
+                expiry = now + LOCAL_DURABILITY_POLL;
+            }
+            self.next_expiry = Some(self.next_expiry.map_or(expiry, |next| next.min(expiry)));
+        }
     }
+}
 
-    /// The appends of a request that have not completed.
-    fn in_flight(&self, request: u64) -> impl Iterator<Item = (GroupId, Ticket)> {
-        let parts = self
-            .pending
-            .get(&request)
-            .into_iter()
-            .flat_map(|pending| &pending.parts);
-        let numbered = (0..).zip(parts);
-        let open = numbered.filter(|(_, part)| part.outcome.is_none());
-        open.map(move |(at, part)| (part.group, Ticket { request, part: at }))
-    }
+/// Runs the timer of all requests. Under a steady load, it expires once in each request timeout.
+pub(super) async fn expire_requests(partitions: Rc<Partitions>) {
+    let mut alarm = Alarm::default();
+    poll_fn(|context| {
+        let mut appends = partitions.appends.borrow_mut();
+        appends.timer = Some(context.waker().clone());
+        while alarm.poll(appends.next_expiry, context).is_ready() {
+            partitions.with_shard(|shard| appends.expire(shard, Instant::now()));
+        }
+        Poll::Pending
+    })
+    .await
 }
 
 /// Whether the client retries the batch after this error, and succeeds once the cause is gone.
@@ -129,6 +134,28 @@ fn is_retriable(error: &AppendError) -> bool {
 }
 
 impl Partitions {
+    fn open_wait(&self, groups: impl ExactSizeIterator<Item = GroupId>) -> AppendWait {
+        let outcome = |group| Part {
+            group,
+            outcome: None,
+        };
+        let pending = PendingRequest {
+            remaining: groups.len(),
+            parts: groups.map(outcome).collect(),
+            expires_at: None,
+            waiter: None,
+        };
+        let mut appends = self.appends.borrow_mut();
+        appends.next_request += 1;
+        let request = appends.next_request;
+        appends.pending.insert(request, pending);
+        AppendWait {
+            request,
+            appends: Rc::clone(&self.appends),
+            refused: Vec::new(),
+        }
+    }
+
     /// See [`Shard::admit`].
     pub(crate) fn admit(
         &self,
@@ -141,7 +168,7 @@ impl Partitions {
 
     /// Starts a wait for the records before each offset, as [`Shard::confirm`] describes it.
     pub(crate) fn confirm(&self, ends: &[(GroupId, Offset)], acks: Acks) -> AppendWait {
-        let wait = self.appends.borrow_mut().open(ends.iter().map(|it| it.0));
+        let wait = self.open_wait(ends.iter().map(|it| it.0));
         for (part, &(group, end)) in (0..).zip(ends) {
             let request = wait.request;
             let ticket = Ticket { request, part };
@@ -153,7 +180,7 @@ impl Partitions {
         wait
     }
 
-    /// Submits batches to their partitions in order. Await the results with [`AppendWait::wait`].
+    /// Submits batches to their partitions in order.
     pub(crate) fn append(
         &self,
         batches: Vec<(GroupId, CheckedBatch)>,
@@ -161,7 +188,7 @@ impl Partitions {
         acks: Acks,
     ) -> AppendWait {
         let groups = batches.iter().map(|(group, _)| *group);
-        let mut wait = self.appends.borrow_mut().open(groups);
+        let mut wait = self.open_wait(groups);
         for (part, (group, batch)) in (0..).zip(batches) {
             let ticket = Ticket {
                 request: wait.request,
@@ -211,15 +238,12 @@ impl Partitions {
         group: GroupId,
         call: impl FnOnce(&mut Shard<RealDisk>, Ticket) -> Result<bool, E>,
     ) -> Result<Option<AppendWait>, E> {
-        let wait = self.appends.borrow_mut().open(std::iter::once(group));
+        let wait = self.open_wait(std::iter::once(group));
         let ticket = Ticket {
             request: wait.request,
             part: 0,
         };
         let is_accepted = self.with_shard(|shard| call(shard, ticket));
-        if !matches!(is_accepted, Ok(true)) {
-            self.appends.borrow_mut().abandon(wait.request);
-        }
         self.schedule_flush();
         Ok(is_accepted?.then_some(wait))
     }
@@ -248,15 +272,12 @@ impl Partitions {
         group: GroupId,
         up_to: Option<Offset>,
     ) -> Result<Result<Offset, AppendWait>, AccessError> {
-        let wait = self.appends.borrow_mut().open(std::iter::once(group));
+        let wait = self.open_wait(std::iter::once(group));
         let ticket = Ticket {
             request: wait.request,
             part: 0,
         };
         let deleted = self.with_shard(|shard| shard.delete_records(group, up_to, ticket));
-        if !matches!(deleted, Ok(Deletion::UnderWay)) {
-            self.appends.borrow_mut().abandon(wait.request);
-        }
         self.schedule_flush();
         match deleted? {
             Deletion::Done(marks) => Ok(Ok(marks.log_start)),
@@ -266,63 +287,51 @@ impl Partitions {
 }
 
 impl AppendWait {
-    /// Waits for the one append of a request, however long it takes.
-    pub(crate) async fn outcome(self, partitions: &Partitions) -> Outcome {
-        let outcomes = self.outcomes(partitions).await;
-        outcomes.into_iter().next().flatten()
+    /// Waits for the one append of a request.
+    pub(crate) async fn outcome(self) -> Outcome {
+        self.outcomes().await.into_iter().next().flatten()
     }
 
-    /// Waits for every append of a request, however long it takes.
-    pub(crate) async fn outcomes(self, partitions: &Partitions) -> Vec<Outcome> {
-        let parts = match self.done.await {
-            Ok(parts) => parts,
-            Err(_closed) => partitions.appends.borrow_mut().abandon(self.request),
-        };
+    /// Waits for every append of a request.
+    pub(crate) async fn outcomes(self) -> Vec<Outcome> {
+        let parts = poll_fn(|context| self.poll(context)).await;
         parts.into_iter().map(|part| part.outcome).collect()
     }
 
-    /// Waits until all appends complete or `timeout` has passed since `appended`. Incomplete
-    /// appends have no outcome.
-    ///
-    /// The timeout limits only the wait for other replicas. The local disk is awaited indefinitely,
-    /// because after a timeout the client would resend a batch that is about to be stored. A full
-    /// disk is the exception: an operator has to free space, and clients should get an error.
-    pub(crate) async fn wait(
-        mut self,
-        partitions: &Partitions,
-        appended: Instant,
-        timeout: Duration,
-    ) -> Vec<Part> {
-        let mut deadline = appended + timeout;
-        loop {
-            match tokio::time::timeout_at(deadline, &mut self.done).await {
-                Ok(Ok(parts)) => {
-                    if let Some(block) = partitions.metrics.journal.last() {
-                        let now = Instant::now();
-                        partitions
-                            .metrics
-                            .produce
-                            .acknowledged(appended, block, now);
-                    }
-                    return parts;
-                }
-                Err(_elapsed) if self.waits_for_local_disk(partitions) => {
-                    deadline = Instant::now() + LOCAL_DURABILITY_POLL;
-                }
-                Ok(Err(_)) | Err(_) => {
-                    return partitions.appends.borrow_mut().abandon(self.request);
-                }
-            }
+    /// Limits the wait, as [`Appends::expire`] describes. Incomplete appends then have no outcome.
+    pub(crate) fn expire_at(&self, expiry: Instant) {
+        let mut appends = self.appends.borrow_mut();
+        if let Some(pending) = appends.pending.get_mut(&self.request) {
+            pending.expires_at = Some(expiry);
+        }
+        if appends.next_expiry.is_none_or(|next| expiry < next) {
+            appends.next_expiry = Some(expiry);
+            appends.timer.iter().for_each(Waker::wake_by_ref);
         }
     }
 
-    fn waits_for_local_disk(&self, partitions: &Partitions) -> bool {
-        if partitions.with_shard(|shard| shard.lacks_room()) {
-            return false;
+    /// Takes the results, once all are there or the wait has expired.
+    pub(crate) fn poll(&self, context: &Context<'_>) -> Poll<Vec<Part>> {
+        let mut appends = self.appends.borrow_mut();
+        let pending = appends.pending.get_mut(&self.request);
+        let pending = pending.expect("a request is known as long as its wait exists");
+        if pending.remaining == 0 {
+            return Poll::Ready(std::mem::take(&mut pending.parts));
         }
-        let appends = partitions.appends.borrow();
-        let mut in_flight = appends.in_flight(self.request);
-        in_flight
-            .any(|(group, ticket)| !partitions.with_shard(|shard| shard.is_durable(group, ticket)))
+        let waker = context.waker();
+        if !pending
+            .waiter
+            .as_ref()
+            .is_some_and(|it| it.will_wake(waker))
+        {
+            pending.waiter = Some(waker.clone());
+        }
+        Poll::Pending
+    }
+}
+
+impl Drop for AppendWait {
+    fn drop(&mut self) {
+        self.appends.borrow_mut().pending.remove(&self.request);
     }
 }

@@ -28,7 +28,7 @@ impl Partitions {
     /// have not done that in time.
     pub(crate) async fn await_synced(&self, mut ends: Vec<(GroupId, Offset)>) -> Vec<GroupId> {
         if !ends.is_empty() {
-            let synced = self.confirm(&ends, Acks::Leader).outcomes(self);
+            let synced = self.confirm(&ends, Acks::Leader).outcomes();
             let _checked_below = timeout(CACHED_SYNC_TIMEOUT, synced).await;
         }
         ends.retain(|&(group, end)| {

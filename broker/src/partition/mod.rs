@@ -64,7 +64,7 @@ pub(crate) struct Partitions {
     /// An empty list, which the shard gets in exchange for its effects.
     spare_effects: RefCell<Vec<Effect<RealDisk>>>,
     io: IoThreads,
-    appends: RefCell<Appends>,
+    appends: Rc<RefCell<Appends>>,
     /// Readers that wait for more records.
     fetch_waiters: RefCell<BTreeMap<WaiterId, oneshot::Sender<()>>>,
     leader_hook: OnceCell<Weak<dyn LeaderHook>>,
@@ -118,7 +118,7 @@ impl Partitions {
             shard: RefCell::new(shard),
             spare_effects: RefCell::default(),
             io: IoThreads::start(&done)?,
-            appends: RefCell::default(),
+            appends: Rc::default(),
             fetch_waiters: RefCell::default(),
             leader_hook: OnceCell::new(),
             group_commit: RefCell::default(),
@@ -134,6 +134,7 @@ impl Partitions {
         });
 
         worker::spawn(&partitions, finished);
+        spawn_local(appends::expire_requests(Rc::clone(&partitions)));
         spawn_local(producer_limit::limit_producers_loop(Rc::clone(&partitions)));
         Ok(partitions)
     }

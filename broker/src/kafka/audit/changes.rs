@@ -12,6 +12,7 @@ use thalweg_wire::{Request, Response};
 use super::requests;
 use crate::kafka::call::{Call, Caller, Outcome, Reply};
 use crate::kafka::forward::concat_pieces;
+use crate::net::messages::Payload;
 use crate::telemetry::audit::{Action, Activity, Audit, Event, Pending, Resource, Status};
 
 /// The key of a result in the response, and the resource that the request changes.
@@ -75,7 +76,7 @@ pub(super) fn record<R: Change>(audit: &Rc<Audit>, call: Call, handler: Handler)
 }
 
 fn settle<R: Change>(mut pending: Pending, keys: &[String], outcome: &Outcome, version: i16) {
-    let Outcome::Frame(pieces) = outcome else {
+    let Outcome::Frame(Payload::Encoded(pieces)) = outcome else {
         return;
     };
     let frame = concat_pieces(pieces);

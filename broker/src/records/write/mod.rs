@@ -37,7 +37,7 @@ use self::deferred_validation::Validated;
 use self::plan::Plan;
 pub(crate) use self::rejection::Rejection;
 use self::retry_order::Refusals;
-pub(crate) use self::submit::{InFlight, Ordered, PartitionResult};
+pub(crate) use self::submit::{InFlight, Ordered, PartitionResult, Results};
 pub(crate) use self::summary::{InspectionRules, Summaries};
 use self::transform_queue::TransformQueues;
 use super::read::Reader;

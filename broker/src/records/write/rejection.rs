@@ -4,7 +4,7 @@ use thalweg_model::ErrorCode;
 use thalweg_replica::Appended;
 
 use crate::errors;
-use crate::partition::appends::{Outcome, Part};
+use crate::partition::appends::Outcome;
 
 /// Why a partition's batch is refused.
 #[derive(Debug)]
@@ -40,9 +40,4 @@ pub(super) fn appended(outcome: Outcome) -> Result<Appended, Rejection> {
         Some(Err(error)) => Err(Rejection::text(errors::append(&error), error.to_string())),
         None => Err(Rejection::code(ErrorCode::RequestTimedOut)),
     }
-}
-
-/// The result of a request with one append.
-pub(super) fn single_result(parts: Vec<Part>) -> Result<Appended, Rejection> {
-    appended(parts.into_iter().find_map(|part| part.outcome))
 }

@@ -1,6 +1,8 @@
 //! Submits the batches of a plan to their logs or transform queues, and collects the results.
 
+use std::future::poll_fn;
 use std::rc::Rc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use thalweg_log::GroupId;
@@ -11,9 +13,9 @@ use thalweg_wire::produce::TopicRef;
 use tokio::time::Instant;
 
 use super::plan::{Part, Plan};
-use super::transform_queue::{IncomingBatch, TransformWait};
+use super::transform_queue::{BatchResult, IncomingBatch, TransformWait};
 use super::{Rejection, Writer, rejection};
-use crate::partition::appends::AppendWait;
+use crate::partition::appends::{self, AppendWait};
 
 /// A request whose order is fixed.
 pub(crate) enum Ordered {
@@ -44,22 +46,48 @@ pub(crate) struct Stored {
 /// A partition's index and the result for its batch.
 pub(crate) type PartitionResult = (i32, Result<Stored, Rejection>);
 
-impl InFlight {
-    /// Waits for all batches. The results are in request order.
-    pub(crate) async fn results(self, writer: &Writer) -> Vec<(TopicRef, Vec<PartitionResult>)> {
-        let appended = match self.appends {
-            Some(wait) => {
-                wait.wait(&writer.partitions, self.since, self.timeout)
-                    .await
-            }
-            None => Vec::new(),
-        };
+/// The results of a request, in its order.
+pub(crate) type Results = Vec<(TopicRef, Vec<PartitionResult>)>;
 
+impl InFlight {
+    pub(crate) fn has_transforms(&self) -> bool {
+        !self.queues.is_empty()
+    }
+
+    /// Waits for all batches.
+    pub(crate) async fn results(mut self, writer: &Writer) -> Results {
+        let appended = poll_fn(|context| self.poll_appends(writer, context)).await;
         let mut transformed = Vec::with_capacity(self.queues.len());
-        for queue in self.queues {
+        for queue in std::mem::take(&mut self.queues) {
             transformed.push(queue.outcome(self.timeout).await);
         }
+        self.take_results(appended, transformed)
+    }
 
+    /// As [`Self::results`], for a request without transforms.
+    pub(crate) fn poll_results(&mut self, writer: &Writer, context: &Context<'_>) -> Poll<Results> {
+        let appended = self.poll_appends(writer, context);
+        appended.map(|appended| self.take_results(appended, Vec::new()))
+    }
+
+    fn poll_appends(&self, writer: &Writer, context: &Context<'_>) -> Poll<Vec<appends::Part>> {
+        let Some(wait) = &self.appends else {
+            return Poll::Ready(Vec::new());
+        };
+        let parts = ready!(wait.poll(context));
+        if parts.iter().all(|part| part.outcome.is_some())
+            && let Some(block) = writer.metrics.journal.last()
+        {
+            (writer.metrics.produce).acknowledged(self.since, block, Instant::now());
+        }
+        Poll::Ready(parts)
+    }
+
+    fn take_results(
+        &mut self,
+        appended: Vec<appends::Part>,
+        transformed: Vec<BatchResult>,
+    ) -> Results {
         let (mut appended, mut transformed) = (appended.into_iter(), transformed.into_iter());
         let mut result = |part| match part {
             Part::Refused(rejection) => Err(rejection),
@@ -85,7 +113,7 @@ impl InFlight {
             }
         };
 
-        let topics = self.topics.into_iter().map(|(topic, parts)| {
+        let topics = self.topics.drain(..).map(|(topic, parts)| {
             let results = parts.into_iter().map(|(index, part)| (index, result(part)));
             (topic, results.collect())
         });
@@ -114,7 +142,9 @@ impl Plan {
 
         let appends = (!batches.is_empty())
             .then(|| writer.partitions.append(batches, self.origin, self.acks));
+        let since = Instant::now();
         if let Some(wait) = &appends {
+            wait.expire_at(since + self.timeout);
             self.note_refused(writer, &wait.refused);
         }
 
@@ -122,7 +152,7 @@ impl Plan {
             topics: self.topics,
             appends,
             queues,
-            since: Instant::now(),
+            since,
             timeout: self.timeout,
         })
     }

@@ -65,7 +65,7 @@ async fn serve(request: DeleteRecordsRequest, caller: Caller) -> DeleteRecordsRe
     for (topic, started) in request.topics.iter().zip(started) {
         let mut partitions = Vec::new();
         for (partition, started) in topic.partitions.iter().zip(started) {
-            partitions.push(finish(&caller, partition, started, deadline).await);
+            partitions.push(finish(partition, started, deadline).await);
         }
         topics.push(DeleteRecordsTopicResult {
             name: topic.name.clone(),
@@ -101,14 +101,13 @@ async fn checkpoint_until(caller: &Caller, deadline: Instant) -> bool {
 type Deletion = Result<Result<Offset, AppendWait>, ErrorCode>;
 
 async fn finish(
-    caller: &Caller,
     partition: &DeleteRecordsPartition,
     started: Deletion,
     deadline: Instant,
 ) -> DeleteRecordsPartitionResult {
     let deleted = match started {
         Ok(Ok(log_start)) => Ok(log_start),
-        Ok(Err(wait)) => match timeout_at(deadline, wait.outcome(&caller.kafka.partitions)).await {
+        Ok(Err(wait)) => match timeout_at(deadline, wait.outcome()).await {
             Ok(Some(Ok(appended))) => Ok(appended.log_start),
             Ok(Some(Err(error))) => Err(errors::append(&error)),
             // The deletion still takes effect once the other replicas acknowledge it.

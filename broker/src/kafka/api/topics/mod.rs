@@ -10,7 +10,7 @@ pub(super) mod describe_topic_partitions;
 pub(in crate::kafka) mod incremental_alter_configs;
 pub(super) mod list_config_resources;
 mod loggers;
-pub(super) mod metadata;
+pub(in crate::kafka) mod metadata;
 mod other_brokers;
 mod tables;
 mod view_owners;

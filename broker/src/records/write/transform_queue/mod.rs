@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout};
 
 use self::stateful::Stateful;
 use super::apply_chain::{self, DeadLetter, Output, OutputOptions, Transformed};
-use super::rejection::{Rejection, appended, single_result};
+use super::rejection::{Rejection, appended};
 use super::sequences::{SequenceCheck, Sequences};
 use super::state::topic::Caches;
 use super::{Writer, dead_letters};
@@ -68,7 +68,7 @@ pub(crate) struct Acknowledgement {
 /// A batch's timeout until [`TransformWait::outcome`] sets that of its request.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
 
-type BatchResult = Result<Acknowledgement, Rejection>;
+pub(super) type BatchResult = Result<Acknowledgement, Rejection>;
 
 #[derive(Debug)]
 struct TransformQueue {
@@ -644,16 +644,9 @@ impl TransformQueue {
 
         let wait = writer.partitions.append(batches, origin, entry.acks);
         self.record_if_appended(writer, &entry.header);
-        let writer = Rc::clone(writer);
+        wait.expire_at(Instant::now() + entry.wait_state.remaining());
         spawn_local(async move {
-            let parts = wait
-                .wait(
-                    &writer.partitions,
-                    Instant::now(),
-                    entry.wait_state.remaining(),
-                )
-                .await;
-            let result = single_result(parts);
+            let result = appended(wait.outcome().await);
             entry.complete(result.map(|appended| Acknowledgement {
                 base: is_aligned.then_some(appended.base),
                 log_start: appended.log_start,
@@ -720,7 +713,7 @@ async fn await_stored(
     time_limit: Duration,
 ) -> Result<Appended, Rejection> {
     let wait = writer.partitions.confirm(&[(group, end)], acks);
-    let outcome = timeout(time_limit, wait.outcome(&writer.partitions)).await;
+    let outcome = timeout(time_limit, wait.outcome()).await;
     appended(outcome.ok().flatten())
 }
 

@@ -47,9 +47,11 @@ use super::new_leader::{NewLeaders, await_leaders, moved_partition};
 use crate::kafka::KafkaApi;
 use crate::kafka::api::permission::Rights;
 use crate::kafka::api::{Api, HTTP_CLIENT_ID};
-use crate::kafka::call::{Call, Client, Outcome, Reply};
+use crate::kafka::call::{Call, Client, Outcome, Reply, cannot_encode};
+use crate::kafka::decode::Body;
 use crate::limits::FETCH_WAIT_MAX;
-use crate::net::piece::FileExtent;
+use crate::net::messages::Payload;
+use crate::net::piece::{self, FileExtent};
 use crate::partition::wait::WaitCondition;
 use crate::security::QuotaType;
 use crate::tiered::TierReadRequest;
@@ -80,9 +82,14 @@ fn handle(call: Call) -> Reply {
         peer,
         header,
         body,
+        decoded,
         ..
     } = call;
-    let mut request = match FetchRequest::from_bytes(&body.freeze(), header.version) {
+    let request = match decoded.map(|it| it.body) {
+        Some(Body::Fetch(request)) => request.map(|it| *it),
+        Some(Body::Produce(..)) | None => FetchRequest::from_bytes(&body.freeze(), header.version),
+    };
+    let mut request = match request {
         Ok(request) => request,
         Err(error) => {
             return Reply::Now(Outcome::Close(format!("malformed Fetch request: {error}")));
@@ -181,11 +188,25 @@ fn error_response(error: ErrorCode, header: &RequestHeader) -> Outcome {
     encode(response, header)
 }
 
+/// Leaves the encoding to the thread that sends the response.
 fn encode(response: Fetched<FileExtent>, header: &RequestHeader) -> Outcome {
-    match response.encode(header.version, header.correlation_id) {
-        Ok(frame) => Outcome::Frame(frame.pieces),
-        Err(error) => Outcome::Close(format!("cannot encode the response: {error}")),
+    /// A partition takes about this much without its records, in memory and on the wire.
+    const PARTITION_BYTES: usize = 64;
+    let (mut memory, mut length) = (PARTITION_BYTES, PARTITION_BYTES);
+    for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+        memory += PARTITION_BYTES + partition.records.iter().map(piece::memory).sum::<usize>();
+        length += PARTITION_BYTES + partition.records.iter().map(piece::length).sum::<usize>();
     }
+    let (version, id) = (header.version, header.correlation_id);
+    let encode = Box::new(move || {
+        let frame = response.encode(version, id).map_err(cannot_encode)?;
+        Ok(frame.pieces)
+    });
+    Outcome::Frame(Payload::Unencoded {
+        encode,
+        memory,
+        length,
+    })
 }
 
 /// A read that found fewer than `min_bytes`, and the sources to wait on for more.

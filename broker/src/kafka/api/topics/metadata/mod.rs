@@ -12,18 +12,18 @@
 //!
 //! Not done: nothing known.
 
+mod layout;
+pub(in crate::kafka) mod shared;
+
 use std::collections::BTreeSet;
 
-use thalweg_metadata::image::{BrokerImage, MetadataImage, TopicImage};
-use thalweg_model::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition, Uuid, check_topic_name};
+use thalweg_metadata::image::{MetadataImage, TopicImage};
+use thalweg_model::{ErrorCode, TopicPartition, Uuid, check_topic_name};
 use thalweg_wire::messages::metadata_request::MetadataRequestTopic;
-use thalweg_wire::messages::metadata_response::{
-    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
-};
+use thalweg_wire::messages::metadata_response::MetadataResponseTopic;
 use thalweg_wire::messages::{MetadataRequest, MetadataResponse};
 use thalweg_wire::{ApiKey, Str};
 
-use crate::kafka::KafkaApi;
 use crate::kafka::api::Api;
 use crate::kafka::api::security::authorized_operations::{
     CLUSTER_OPERATIONS, OPERATIONS_OMITTED, TOPIC_OPERATIONS,
@@ -35,7 +35,16 @@ use crate::security::QuotaType;
 pub(in crate::kafka::api) const API: Api = Api::new(ApiKey::Metadata, 0, 13, handle);
 
 fn handle(call: Call) -> Reply {
-    call.respond_later(serve)
+    // The response must also show the effects of the connection's earlier requests.
+    let asked_at =
+        (call.peer.answered_at.get()).map_or(call.received_at, |it| it.max(call.received_at));
+    call.respond_with(
+        serve,
+        |_| 0,
+        move |caller, outline, header| {
+            shared::respond(caller, outline, header.correlation_id, asked_at)
+        },
+    )
 }
 
 /// Leaves each topic with a name or an id, so that authorization and lookup mean the same topic.
@@ -51,6 +60,7 @@ pub(in crate::kafka::api) fn choose_name_or_id(request: &mut MetadataRequest, ve
     }
 }
 
+/// Returns the outline of the response: its topics without their partitions, and no brokers.
 async fn serve(mut request: MetadataRequest, caller: Caller) -> MetadataResponse {
     choose_name_or_id(&mut request, caller.version);
     let topic_operations = request.include_topic_authorized_operations;
@@ -87,11 +97,7 @@ async fn describe(request: MetadataRequest, caller: Caller) -> MetadataResponse 
                 .await;
         }
         let image = caller.kafka.cluster.image();
-        let topics = image
-            .topics()
-            .map(|topic| topic_response(&caller.kafka, topic))
-            .collect();
-        return build_response(&caller, &image, topics);
+        return outline(image.topics().map(|topic| found(topic)).collect());
     }
 
     let requested = request.topics.unwrap_or_default();
@@ -118,13 +124,13 @@ async fn describe(request: MetadataRequest, caller: Caller) -> MetadataResponse 
         // A topic that is requested twice is listed once.
         .filter(|topic| seen.insert((topic.name.clone(), topic.topic_id)))
         .map(|topic| match topic.name {
-            Some(name) => by_name(&caller.kafka, &image, name),
-            None => by_id(&caller.kafka, &image, topic.topic_id),
+            Some(name) => by_name(&image, name),
+            None => by_id(&image, topic.topic_id),
         })
         .collect();
     MetadataResponse {
         throttle_time_ms,
-        ..build_response(&caller, &image, topics)
+        ..outline(topics)
     }
 }
 
@@ -167,50 +173,17 @@ fn partitions<'i>(topics: impl Iterator<Item = &'i TopicImage>) -> Vec<TopicPart
     all.collect()
 }
 
-fn build_response(
-    caller: &Caller,
-    image: &MetadataImage,
-    topics: Vec<MetadataResponseTopic>,
-) -> MetadataResponse {
-    let broker = |broker: &BrokerImage| {
-        let (host, port) = caller
-            .peer
-            .endpoint_of(broker, caller.kafka.cluster.node_id())?;
-        Some(MetadataResponseBroker {
-            node_id: broker.id.0,
-            host,
-            port,
-            rack: broker.rack.as_deref().map(Str::from),
-        })
-    };
-
-    // A node that may be cut off lists all brokers, or its clients could not find another one.
-    let reaches_majority = caller.kafka.cluster.reaches_quorum();
-    let controller = caller.kafka.cluster.controller_for_clients();
-    // A node that accepts no clients yet is listed only if the response refers them to it.
-    let is_listed = |id: BrokerId| {
-        let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
-        !caller.kafka.cluster.is_starting(id)
-            || controller == Some(id)
-            || partitions.any(|partition| partition.leader_id == id.0)
-    };
-    let live = image.brokers().filter(|node| {
-        !reaches_majority || caller.kafka.cluster.is_available(node.id) && is_listed(node.id)
-    });
-
+fn outline(topics: Vec<MetadataResponseTopic>) -> MetadataResponse {
     MetadataResponse {
-        brokers: live.filter_map(broker).collect(),
-        cluster_id: image.cluster_id().map(Str::from),
-        controller_id: controller.map_or(-1, |controller| controller.0),
         topics,
         cluster_authorized_operations: OPERATIONS_OMITTED,
         ..MetadataResponse::default()
     }
 }
 
-fn by_name(kafka: &KafkaApi, image: &MetadataImage, name: Str) -> MetadataResponseTopic {
+fn by_name(image: &MetadataImage, name: Str) -> MetadataResponseTopic {
     match image.topic(&name) {
-        Some(topic) => topic_response(kafka, topic),
+        Some(topic) => found(topic),
         None => {
             let error = match check_topic_name(&name) {
                 Ok(()) => ErrorCode::UnknownTopicOrPartition,
@@ -221,9 +194,9 @@ fn by_name(kafka: &KafkaApi, image: &MetadataImage, name: Str) -> MetadataRespon
     }
 }
 
-fn by_id(kafka: &KafkaApi, image: &MetadataImage, id: Uuid) -> MetadataResponseTopic {
+fn by_id(image: &MetadataImage, id: Uuid) -> MetadataResponseTopic {
     match image.topic_by_id(id) {
-        Some(topic) => topic_response(kafka, topic),
+        Some(topic) => found(topic),
         None => missing(ErrorCode::UnknownTopicId, None, id),
     }
 }
@@ -238,27 +211,13 @@ fn missing(error: ErrorCode, name: Option<Str>, topic_id: Uuid) -> MetadataRespo
     }
 }
 
-fn topic_response(kafka: &KafkaApi, topic: &TopicImage) -> MetadataResponseTopic {
-    let partitions = topic.indexed().map(|(index, partition)| {
-        let state = kafka.cluster.partition_state(topic, index, partition);
-        let ids = |brokers: &[BrokerId]| brokers.iter().map(|broker| broker.0).collect();
-        MetadataResponsePartition {
-            error_code: state.error().code(),
-            partition_index: index.0,
-            leader_id: state.leader.map_or(-1, |leader| leader.0),
-            leader_epoch: LeaderEpoch::to_wire(Some(state.epoch)),
-            replica_nodes: partition.brokers().map(|broker| broker.0).collect(),
-            isr_nodes: ids(&state.in_sync),
-            offline_replicas: ids(&state.offline),
-        }
-    });
-
+fn found(topic: &TopicImage) -> MetadataResponseTopic {
     MetadataResponseTopic {
         error_code: ErrorCode::None.code(),
         name: Some(Str::from(&*topic.name)),
         topic_id: topic.id,
         is_internal: topic.is_internal(),
-        partitions: partitions.collect(),
+        partitions: Vec::new(),
         topic_authorized_operations: OPERATIONS_OMITTED,
     }
 }
