@@ -175,6 +175,14 @@ fn records_that_are_synced_in_their_segments_survive_power_cuts() {
 }
 
 #[test]
+fn cluster_survives_overlapping_blocks_and_a_changing_bulk_threshold() {
+    search("nodes with slow syncs crash", [2], |seed| {
+        let outcome = runs(Bulk, 3, 4).check(seed);
+        outcome.crowded_blocks > 0 && outcome.lowered_blocks > 0 && outcome.crashes > 0
+    });
+}
+
+#[test]
 fn cluster_survives_with_low_thresholds_and_few_file_descriptors() {
     // Only every third seed lowers the thresholds.
     for (seed, workload) in (1_002..).step_by(3).zip([Mixed, Contest, Compaction, Bulk]) {
