@@ -19,13 +19,6 @@ pub type SourceTypes = BTreeMap<String, BTreeMap<String, String>>;
 pub struct Findings {
     exact: BTreeSet<String>,
     views: BTreeSet<String>,
-    earlier: BTreeSet<String>,
-    /// Whether a statement has an expression or a clause to which its rules, those of release 0.5.0,
-    /// give another meaning than PostgreSQL.
-    pub departs_from_query: bool,
-    /// Whether a statement with the rules of release 0.5.0 has a total that appears only with the
-    /// first row of its input.
-    pub has_late_total: bool,
     /// The types of the columns that the job writes.
     pub written_types: SourceTypes,
     /// The types with which the columns that the job reads were planned.
@@ -131,28 +124,14 @@ impl Plan {
         self.reachable(|at| matches!(self.nodes[at].operator, Operator::Sink(it) if is_chosen(it)))
     }
 
-    /// Whether the statement of a sink has PostgreSQL's semantics, and was not planned by release
-    /// 0.5.0 or earlier.
+    /// Whether the statement of a sink has PostgreSQL's semantics.
     pub fn is_exact(&self, sink: usize) -> bool {
         self.findings.exact.contains(&self.sinks[sink].table.name)
     }
 
-    /// Records the sinks whose statements have PostgreSQL's semantics by the rules of release 0.5.0.
-    pub fn set_earlier_sinks(&mut self, earlier: &[usize]) {
-        for sink in earlier {
-            // A finding is about a table, which a statement with Flink's semantics may write too.
-            let name = &self.sinks[*sink].table.name;
-            let mut sinks = self.sinks.iter().enumerate();
-            if sinks.all(|(at, it)| it.table.name != *name || earlier.contains(&at)) {
-                self.findings.earlier.insert(name.clone());
-            }
-        }
-    }
-
-    /// Whether a node feeds only [such sinks](Self::set_earlier_sinks), so that a sum which overflows
-    /// is an error.
-    pub fn checks_sums(&self, node: usize) -> bool {
-        !self.feeding(|sink| !self.findings.earlier.contains(&self.sinks[sink].table.name))[node]
+    /// Whether any statement has PostgreSQL's semantics.
+    pub fn has_exact_sink(&self) -> bool {
+        !self.findings.exact.is_empty()
     }
 
     /// Whether a sink gets only the net change of each commit.

@@ -107,18 +107,6 @@ impl Error {
         Self::new(code::RETRY, cause)
     }
 
-    /// Whether the statement's own text is the cause, rather than rights, values or an outage.
-    pub fn is_of_text(&self) -> bool {
-        [
-            code::UNSUPPORTED,
-            code::INVALID,
-            code::SYNTAX,
-            code::UNDEFINED_COLUMN,
-            code::UNDEFINED_FUNCTION,
-        ]
-        .contains(&self.code)
-    }
-
     /// Names a statement that the engine does not run.
     pub(crate) fn of_statement(statement: &Statement) -> Self {
         let text = statement.to_string();

@@ -10,8 +10,8 @@ use flow_plan::Table;
 use flow_sql::UNTYPED_FIELDS;
 use flow_state::Result;
 
-use crate::hazards::{CAST, Column, Use, uses_of_text};
 use crate::job::Job;
+use crate::text_uses::{Column, Use, uses_of_text};
 
 /// Returns the rest of a field's name within a column, such as `.c` for `b.c` in `b`.
 fn within<'a>((topic, field): &'a Column, column: &Column) -> Option<&'a str> {
@@ -32,7 +32,7 @@ fn untyped(table: &Table) -> Vec<Column> {
 fn uses(job: &Job) -> Vec<(Column, Use)> {
     let has_some = |table: &Table| table.options.get(UNTYPED_FIELDS).is_some();
     match job.plan.sources.iter().any(|it| has_some(&it.table)) {
-        true => uses_of_text(job, has_some),
+        true => uses_of_text(&job.plan, has_some),
         false => Vec::new(),
     }
 }
@@ -86,10 +86,10 @@ fn has_number(value: &Value, data_type: &DataType, rest: &str) -> bool {
 fn places(job: &Job) -> Vec<Place> {
     let (mut uses, mut places) = (uses(job), Vec::new());
     uses.retain(|it| match &it.1 {
-        Use::Passed(name) => name != CAST,
+        Use::Cast => false,
         // A query only prints its results.
         Use::Stored => job.plan.sinks.iter().any(|it| !it.is_query),
-        _ => true,
+        Use::Ordered | Use::Other => true,
     });
 
     for (source, table) in job.plan.sources.iter().map(|it| &it.table).enumerate() {

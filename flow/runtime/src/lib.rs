@@ -8,7 +8,6 @@ pub mod continuation;
 mod difference;
 mod guesses;
 pub mod handover;
-mod hazards;
 pub mod job;
 pub mod log;
 pub mod old_data;
@@ -18,5 +17,6 @@ pub mod retention;
 pub mod runner;
 pub mod script;
 pub mod state;
+mod text_uses;
 
 pub use thalweg_smartmodule_host::native::serve as serve_transform_steps;

@@ -1,12 +1,12 @@
 //! Reads what earlier releases have stored: manifests without a lineage, which releases up to 0.4.0
-//! wrote, and tables whose jobs have stored no state, as up to 0.5.0.
+//! wrote, and jobs with other rules or without a stored state of their tables, as up to 0.5.0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use flow_connect::tables::location;
 use flow_connector_api::table::Context;
-use flow_plan::Plan;
+use flow_plan::{Operator, Plan};
 use flow_state::names::job_name;
 use flow_state::{Error, Result, clock};
 use thalweg_client::Client;
@@ -21,6 +21,7 @@ use crate::state::manifest::{Manifest, StoredState};
 use crate::state::matching::Scope;
 use crate::state::shape::Shape;
 use crate::state::tables::PublishedTables;
+use crate::state::version::Destination;
 
 impl Manifest {
     /// Returns the lineage, or what can be inferred of it from the tables that the job has
@@ -129,6 +130,7 @@ impl Change {
         let previous = job
             .previous
             .as_ref()
+            .filter(|_| !self.migrates)
             .and_then(|it| it.manifest().matched(&self.stored, Scope::Changes));
         if let Some((_, manifest)) =
             previous.filter(|(it, _)| !it.replays() && it.losses.is_empty())
@@ -144,6 +146,37 @@ impl Change {
             .block_on(changelog::read_tables(home, &job.name))?;
         self.stored.lineage = Some(self.stored.lineage_for(&job.plan, &published));
         Ok(())
+    }
+
+    /// Prepares the lineage of a job that had the rules of release 0.5.0 for a `plan` by today's. The job
+    /// then continues, is rebuilt or is refused as after any edit.
+    pub(crate) fn migrate_lineage(&mut self, plan: &Plan) {
+        let lineage = self.stored.lineage.get_or_insert_default();
+        // A sum has its old fingerprint even if it has overflowed and begun again. So a replay replaces
+        // each state that it computes.
+        for state in &mut lineage.states {
+            state.is_exact = false;
+        }
+
+        for destination in Destination::all(plan) {
+            let is_exact = destination.sinks.iter().any(|it| plan.is_exact(*it));
+            if let Some(record) = lineage.sinks.get_mut(&destination.id) {
+                // Without a fingerprint, nothing shows that the rows are those of today's rules.
+                record.is_stale |= is_exact && record.contents.is_none();
+            }
+            // The sink of a view holds the changes that it has yet to write. That job held none back, so
+            // it has this state already, without entries.
+            let held = plan.states().into_iter().filter(|it| {
+                matches!(plan.nodes[it.node].operator, Operator::Sink(_))
+                    && destination.nodes.contains(&it.node)
+            });
+            lineage.states.extend(held.map(|it| StateRecord {
+                name: it.name,
+                schema: it.schema,
+                prefix: it.prefix,
+                ..StateRecord::default()
+            }));
+        }
     }
 }
 

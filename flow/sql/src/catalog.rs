@@ -123,12 +123,6 @@ pub trait Catalog: Send + Sync {
         Ok(None)
     }
 
-    /// Whether statements that read only its tables keep decimals and source types, and can be
-    /// [views](flow_plan::Plan::is_view). Otherwise they are planned as in release 0.5.0.
-    fn has_exact_rules(&self) -> bool {
-        false
-    }
-
     /// Whether release 0.6.0 or earlier has created the job. There, a name means a topic's records or
     /// their rows, whichever fits the statement, each table has a watermark, and `LIKE` gives Flink's rules.
     fn has_earlier_meanings(&self) -> bool {
@@ -146,8 +140,8 @@ pub trait Catalog: Send + Sync {
         false
     }
 
-    /// Returns what computes the functions of such statements. Without it, they have only those of
-    /// release 0.5.0.
+    /// Returns what computes the functions of the statements that read only its tables. Without it,
+    /// they have only the engine's own.
     fn dialect(&self) -> Option<&'static dyn flow_model::dialect::Dialect> {
         None
     }

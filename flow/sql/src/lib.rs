@@ -30,9 +30,7 @@ use flow_plan::{Plan, Position, Table};
 pub use length::{Length, check_digits, check_places, is_plain_numeric};
 use lines::Lines;
 pub use misspelling::suggest_option;
-pub use parse::cluster::{
-    DefiningQuery, check_supported, created_view, defining_queries, has_name, stays_in_cluster,
-};
+pub use parse::cluster::{DefiningQuery, check_supported, defining_queries, stays_in_cluster};
 pub use parse::excerpt::Excerpt;
 pub use planner::{check_column, value_of_text};
 pub use session::{Outcome, Session};

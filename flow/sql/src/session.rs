@@ -77,22 +77,6 @@ impl<'a> Session<'a> {
             .is_none_or(|mut it| !self.plans(&mut it))
     }
 
-    /// Whether a statement could be planned as a job.
-    pub fn can_plan(&self, statement: &str) -> bool {
-        let mut planner = self.planner.clone();
-        planner.cluster.is_interactive = false;
-        parse::statements(statement)
-            .into_iter()
-            .flatten()
-            .all(|mut parser| {
-                let position = parser.position();
-                planner
-                    .parse(&mut parser)
-                    .and_then(|it| planner.execute(it, position))
-                    .is_ok()
-            })
-    }
-
     /// Returns the name in `SHOW CREATE [MATERIALIZED] VIEW`, unless the session has declared it.
     pub fn shown_view(&self, statement: &str) -> Option<String> {
         let mut parser = parse::statements(statement).ok()?.first()?.lenient();

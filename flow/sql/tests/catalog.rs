@@ -50,6 +50,7 @@ fn a_statement_that_reads_a_declared_table_keeps_flinks_types() {
         "CREATE TABLE d {COLUMNS}; CREATE VIEW of_d AS SELECT * FROM d; CREATE VIEW of_t AS SELECT * FROM t;"
     );
     let windows = "DESCRIPTOR(ts), INTERVAL '1' DAY)";
+    let exact = DataType::Decimal(38, 20);
     for (from, expected) in [
         ("d", DataType::Int),
         ("of_d", DataType::Int),
@@ -58,11 +59,11 @@ fn a_statement_that_reads_a_declared_table_keeps_flinks_types() {
         ("(WITH t AS (SELECT 1 AS k) SELECT k FROM t)", DataType::Int),
         (
             "(WITH t AS (SELECT k FROM t) SELECT k FROM t)",
-            DataType::Double,
+            exact.clone(),
         ),
-        (&format!("TUMBLE(TABLE t, {windows}"), DataType::Double),
-        ("of_t", DataType::Double),
-        ("topics.\"t\"", DataType::Double),
+        (&format!("TUMBLE(TABLE t, {windows}"), exact.clone()),
+        ("of_t", exact.clone()),
+        ("topics.\"t\"", exact.clone()),
     ] {
         let plan = plan(&format!("{declared} SELECT AVG(k) FROM {from}")).unwrap();
         assert_eq!(plan.sinks[0].table.columns[0].data_type, expected, "{from}");

@@ -568,12 +568,6 @@ impl Engine {
             || operators.any(KeyedOperator::has_lost_digits)
     }
 
-    /// Whether a [late total](flow_plan::Findings::has_late_total) may be missing from the results of the last epoch.
-    pub fn may_lack_total(&self) -> bool {
-        let mut operators = self.stages.iter().flat_map(|stage| &stage.keyed);
-        self.plan.findings.has_late_total && operators.any(KeyedOperator::lacks_groups)
-    }
-
     fn census(&mut self, purpose: Purpose) -> Census {
         let mut census = Census::new(purpose);
         self.result_tables().for_each(|it| it.count(&mut census));

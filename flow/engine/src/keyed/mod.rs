@@ -151,7 +151,6 @@ impl KeyedOperator {
                 context: Context::new(plan.settings.zone, seed.wrapping_add(index as u64)),
                 zone: plan.settings.zone,
                 update_before: node.update_before,
-                checks_sums: plan.checks_sums(state.node),
                 output: Vec::new(),
                 late_rows: 0,
                 unmatched_retractions: 0,
@@ -415,11 +414,6 @@ impl KeyedOperator {
     pub(crate) fn has_lost_digits(&self) -> bool {
         let mut shards = self.shards.iter();
         shards.any(|shard| shard.scope.context.has_lost_digits)
-    }
-
-    /// Whether it is a `GROUP BY` without a window that had no group at the end of the last epoch.
-    pub(crate) fn lacks_groups(&self) -> bool {
-        matches!(self.plan, flow_plan::Keyed::Aggregate(_, None)) && self.state_bytes == 0
     }
 
     pub(crate) fn late_rows(&self) -> u64 {

@@ -22,8 +22,6 @@ const ACCUMULATOR: i64 = 2;
 const RESULT: i64 = 3;
 const EXPIRIES: i64 = 4;
 
-const SUM_OUT_OF_RANGE: &str = "a sum is out of range for its type; divide its terms by a constant";
-
 /// Finds the function of a call, if the user wrote it.
 pub(super) type UserFunctions<'a> = &'a dyn Fn(&Aggregate) -> Option<SharedFunction>;
 
@@ -214,14 +212,14 @@ impl Accumulators {
     }
 
     /// Adds the rows that `other` has accumulated.
-    pub(super) fn merge(&self, state: &mut [Value], other: &[Value], checks_sums: bool) -> Result {
+    pub(super) fn merge(&self, state: &mut [Value], other: &[Value]) {
         add(&mut state[0], other[0].as_int());
         for call in self.calls.iter().filter(|call| !other[call.slot].is_null()) {
             let (slots, other) = (&mut state[call.slot..], &other[call.slot..]);
             match call.aggregate.reducer {
                 Reducer::Count => add(&mut slots[0], other[0].as_int()),
                 Reducer::Sum | Reducer::Avg => {
-                    let sum = match (&slots[1], &other[1]) {
+                    slots[1] = match (&slots[1], &other[1]) {
                         (_, sum) if slots[0].is_null() => sum.clone(),
                         (Value::Int(a), Value::Int(b)) => a.wrapping_add(*b).into(),
                         (Value::Double(a), Value::Double(b)) => call.narrowed(a + b),
@@ -231,10 +229,6 @@ impl Accumulators {
                         // A decimal has overflowed.
                         _ => Value::Null,
                     };
-                    if checks_sums && has_overflowed(&slots[1], &other[1], &sum) {
-                        return Err(SUM_OUT_OF_RANGE.to_owned());
-                    }
-                    slots[1] = sum;
                     add(&mut slots[0], other[0].as_int());
                 }
                 reducer @ (Reducer::Min | Reducer::Max) => {
@@ -245,7 +239,6 @@ impl Accumulators {
                 _ => unreachable!("the plan merges no other function"),
             }
         }
-        Ok(())
     }
 
     /// Appends the results or their tickets to `values`, which starts with the state.
@@ -323,12 +316,6 @@ fn add(counter: &mut Value, weight: i64) {
         Value::Int(count) => *count = count.wrapping_add(weight),
         _ => *counter = Value::Int(weight),
     }
-}
-
-/// Whether adding `term` to `before` has overflowed. That makes a decimal NULL and a double infinite.
-fn has_overflowed(before: &Value, term: &Value, sum: &Value) -> bool {
-    let is_infinite = |it: &Value| matches!(it, Value::Double(number) if number.is_infinite());
-    sum.is_null() || (is_infinite(sum) && !is_infinite(before) && !is_infinite(term))
 }
 
 fn named(prefix: &[u8], values: &[Value]) -> Vec<u8> {
@@ -529,7 +516,7 @@ impl Call {
             (Reducer::Count, _) => add(&mut slots[0], weight),
             (Reducer::Sum | Reducer::Avg, _) => {
                 add(&mut slots[0], weight);
-                let sum = match value {
+                slots[1] = match value {
                     _ if self.sums_exactly(&slots[1]) => exact::add(&slots[1], value, weight),
                     Value::Double(value) => {
                         self.narrowed(slots[1].as_double() + value * weight as f64)
@@ -545,10 +532,6 @@ impl Call {
                         .wrapping_add(value.as_int().wrapping_mul(weight))
                         .into(),
                 };
-                if scope.checks_sums && has_overflowed(&slots[1], value, &sum) {
-                    return Err(SUM_OUT_OF_RANGE.to_owned());
-                }
-                slots[1] = sum;
             }
             _ if self.aggregate.is_spread() => {
                 add(&mut slots[0], weight);
@@ -712,8 +695,6 @@ impl Call {
                         decimal::divide((sum, *scale), (divisor.into(), 0), (38, data_type.scale()))
                             .into()
                     }
-                    // An earlier release has stored an overflow.
-                    _ if scope.checks_sums => return Err(SUM_OUT_OF_RANGE.to_owned()),
                     _ => Value::Null,
                 }
             }

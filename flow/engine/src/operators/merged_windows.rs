@@ -132,15 +132,15 @@ impl Logic for Panes {
         let following = end + self.windows.step;
         let (outdated, last) = (self.window_start(following), ints(&[end]));
         let mut state = grouping.accumulators.empty();
-        let (accumulators, checks_sums) = (&grouping.accumulators, scope.checks_sums);
-        let merge = |(_, partial)| accumulators.merge(&mut state, &decode(partial), checks_sums);
+        let accumulators = &grouping.accumulators;
+        let merge = |(_, partial)| accumulators.merge(&mut state, &decode(partial));
         // Flink's order, which shows in sums of floating-point numbers.
         if self.windows.cumulative {
-            scope.range(&[], &last)?.try_for_each(merge)?;
+            scope.range(&[], &last)?.for_each(merge);
             scope.discard(&[], &last)?;
             scope.put(&last, &state)?;
         } else {
-            scope.range(&[], &last)?.rev().try_for_each(merge)?;
+            scope.range(&[], &last)?.rev().for_each(merge);
         }
         grouping.emit(scope, self.window_start(end), end, &state)?;
         scope.discard(&[], &ints(&[outdated]))?;
@@ -273,7 +273,7 @@ impl Logic for Sessions {
         let (mut start, end) = (at, at + self.gap);
         let mut state = std::mem::take(&mut scope.scratch);
         // The row touches at most one session that starts after it, and one that does not.
-        let (mut later, checks_sums) = (None, scope.checks_sums);
+        let mut later = None;
         for (name, session) in scope
             .range(&[], &ints(&[end]))?
             .rev()
@@ -284,7 +284,7 @@ impl Logic for Sessions {
             } else {
                 grouping
                     .accumulators
-                    .merge(&mut state[1..], &decode(session)[1..], checks_sums)?;
+                    .merge(&mut state[1..], &decode(session)[1..]);
             }
             match decode_int(name) {
                 other if other > at => later = Some(other),

@@ -25,8 +25,6 @@ pub(crate) struct Scope {
     pub(crate) context: Context,
     pub(crate) zone: Zone,
     pub(crate) update_before: bool,
-    /// See [`flow_plan::Plan::checks_sums`].
-    pub(crate) checks_sums: bool,
     pub(crate) output: Vec<Row>,
     pub(crate) late_rows: u64,
     pub(crate) unmatched_retractions: u64,

@@ -280,8 +280,7 @@ fn compare_doubles(name: &str, args: Vec<Expr>) -> Result<Expr> {
     call.binary(T::Boolean, move |a, b| Ok(holds(order(a, b)).into()))
 }
 
-/// `IS DISTINCT FROM` of floats, for which NaN is not distinct from itself. Jobs of release 0.5.0
-/// keep Flink's function, with which they have computed their state.
+/// `IS DISTINCT FROM` of floats, for which NaN is not distinct from itself.
 pub fn distinguish_doubles(args: Vec<Expr>) -> Result<Option<Expr>> {
     let Some(args) = comparable(without_mixed_floats(args)?)? else {
         return Ok(None);

@@ -314,10 +314,6 @@ impl Catalog for LiveCatalog {
         super::dialect()
     }
 
-    fn has_exact_rules(&self) -> bool {
-        true
-    }
-
     fn table(
         &self,
         schema: Option<&str>,

@@ -5,14 +5,15 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
 
 use flow_connect::tables::location_of;
-use flow_model::{Options, SOURCE_TYPE, SourceType};
+use flow_model::Options;
+use flow_plan::Plan;
 use flow_sql::{Access, Catalog, LookupError, ROW_PER_RECORD, TYPED_SCHEMA, UNTYPED_FIELDS};
 
 use super::{Current, LiveCatalog, Meaning, iceberg_declaration, lock};
 use crate::state::manifest::Definitions;
 
 const REGISTRY: &str = "registry";
-/// The question that the jobs of release 0.5.0 and earlier have not asked.
+/// See [`PinnedCatalog::mark_rules`].
 pub(super) const RULES: &str = "rules";
 pub(super) const EXACT: &str = "exact";
 /// The entry that the jobs of release 0.6.0 and earlier lack. See [`Catalog::has_earlier_meanings`].
@@ -21,8 +22,7 @@ pub(super) const ONE_MEANING: &str = "one meaning";
 const KEY_SECRET: &str = "key secret";
 /// See [`Catalog::has_wide_keys`]. A job has it from its creation, whether or not its key has a number.
 const WIDE_KEYS: &str = "wide keys";
-const PADDING: &str = "padding";
-/// Before a topic and its question, the entry with [`UNTYPED_FIELDS`]. Release 0.5.0 would refuse it as an option.
+/// Before a topic and its question, the entry with [`UNTYPED_FIELDS`].
 const UNTYPED: &str = "untyped ";
 
 /// Returns the key under which a job stores the definition of a table.
@@ -47,8 +47,6 @@ pub(crate) struct PinnedCatalog {
     used: Mutex<Definitions>,
     /// Whether there was a question that it could not pass on.
     lacks_cluster: Mutex<bool>,
-    /// Whether it was asked for the rules, and only a cluster can tell whether the job is new.
-    lacks_rules: Mutex<bool>,
 }
 
 impl PinnedCatalog {
@@ -78,22 +76,35 @@ impl PinnedCatalog {
         })
     }
 
-    /// Returns the definitions with which a job gets the current tables, and keeps its rules.
-    pub(crate) fn rules_of(stored: &Definitions) -> Definitions {
-        let rules = stored.get(RULES).cloned().unwrap_or_default();
+    /// Adds the entry that each job with PostgreSQL's semantics has had since release 0.6.0. The digest
+    /// of a script covers its definitions, so a job that was stored without the entry counts as edited.
+    pub(crate) fn mark_rules(definitions: &mut Definitions, plan: &Plan) {
+        if plan.has_exact_sink() {
+            definitions.insert(RULES.to_owned(), EXACT.to_owned());
+        }
+    }
+
+    /// Whether a job has these definitions from release 0.5.0 or earlier, whose tables lack their source types.
+    pub(crate) fn lacks_source_types(stored: &Definitions) -> bool {
+        !stored.is_empty() && stored.get(RULES).is_none_or(|it| it != EXACT)
+    }
+
+    /// Returns the definitions with which a job gets the current tables, and keeps its meanings and keys.
+    pub(crate) fn without_tables(stored: &Definitions) -> Definitions {
         let kept = [ONE_MEANING, KEY_SECRET, WIDE_KEYS].map(|it| stored.get_key_value(it));
         let kept = kept
             .into_iter()
             .flatten()
             .map(|(key, value)| (key.clone(), value.clone()));
-        let rules = (!stored.is_empty()).then(|| (RULES.to_owned(), rules));
+        // Only a new job has no definitions at all.
+        let rules = (!stored.is_empty()).then(|| (RULES.to_owned(), EXACT.to_owned()));
         rules.into_iter().chain(kept).collect()
     }
 
     /// Returns the definitions for a new query of a job. Those of release 0.6.0 lose their topics,
     /// whose names and watermarks would give that query the meaning which it had then.
     pub(crate) fn for_new_query(mut stored: Definitions) -> Definitions {
-        if stored.get(RULES).is_some_and(|it| it == EXACT) && !stored.contains_key(ONE_MEANING) {
+        if !stored.is_empty() && !stored.contains_key(ONE_MEANING) {
             stored.retain(|key, text| !key.starts_with(UNTYPED) && !text.contains(ROW_PER_RECORD));
             stored.insert(ONE_MEANING.to_owned(), String::new());
         }
@@ -108,24 +119,10 @@ impl PinnedCatalog {
         }
     }
 
-    /// Returns the entry that tells a job of release 0.5.0 which columns of a table are `char(n)`,
-    /// so that its readers can compare them. It is separate because that release refuses such options.
-    pub(crate) fn padding(question: &str, table: &Current) -> Option<(String, String)> {
-        let padded = table
-            .source_types
-            .iter()
-            .filter(|it| matches!(SourceType::parse(it.1), Some(SourceType::Padded(_))));
-        let option = |(name, text): (&String, &String)| {
-            let [name, text] = [name, text].map(|it| it.replace('\'', "''"));
-            format!(", '{SOURCE_TYPE}{name}' = '{text}'")
-        };
-        let options = String::from_iter(padded.map(option));
-        (!options.is_empty()).then(|| (format!("{PADDING} {question}"), options))
-    }
-
-    /// The answers that it has given.
-    pub(crate) fn used(&self) -> Definitions {
+    /// Returns the answers that it has given for a plan.
+    pub(crate) fn used(&self, plan: &Plan) -> Definitions {
         let mut used = lock(&self.used).clone();
+        Self::mark_rules(&mut used, plan);
         if !used.is_empty() && self.meaning() == Meaning::Rows {
             used.insert(ONE_MEANING.to_owned(), String::new());
         }
@@ -139,15 +136,6 @@ impl PinnedCatalog {
         *lock(&self.lacks_cluster)
     }
 
-    pub(crate) fn lacks_rules(&self) -> bool {
-        *lock(&self.lacks_rules)
-    }
-
-    /// Returns the definitions that give a job the rules of release 0.5.0.
-    pub(crate) fn earlier_rules() -> Definitions {
-        Definitions::from([(RULES.to_owned(), String::new())])
-    }
-
     fn answer<E>(
         &self,
         question: String,
@@ -159,11 +147,7 @@ impl PinnedCatalog {
             .cloned();
         let answer = match (known, &self.live) {
             (Some(known), _) => Some(known),
-            (None, Some(live)) => {
-                // Answers without the rules would pass for those of release 0.5.0 after an edit.
-                self.has_exact_rules();
-                ask(live)?
-            }
+            (None, Some(live)) => ask(live)?,
             (None, None) => {
                 *lock(&self.lacks_cluster) = true;
                 None
@@ -203,17 +187,6 @@ impl Catalog for PinnedCatalog {
         self.stored.contains_key(WIDE_KEYS) || (self.stored.is_empty() && self.live.is_some())
     }
 
-    fn has_exact_rules(&self) -> bool {
-        if self.stored.is_empty() && self.live.is_none() {
-            *lock(&self.lacks_rules) = true;
-            return false;
-        }
-        let is_exact =
-            self.stored.is_empty() || self.stored.get(RULES).is_some_and(|it| it == EXACT);
-        lock(&self.used).extend(is_exact.then(|| (RULES.to_owned(), EXACT.to_owned())));
-        is_exact
-    }
-
     fn table(
         &self,
         schema: Option<&str>,
@@ -231,7 +204,6 @@ impl Catalog for PinnedCatalog {
         {
             return Ok(None);
         }
-        let padding = self.stored.get_key_value(&format!("{PADDING} {question}"));
         let key = format!("{UNTYPED}{name} {question}");
         let stored = self.stored.get(&key).cloned();
         lock(&self.used).extend(stored.map(|names| (key.clone(), names)));
@@ -240,14 +212,6 @@ impl Catalog for PinnedCatalog {
         };
         let ask = |live: &LiveCatalog| live.declaration(schema, name, access, self.meaning(), note);
         let mut answer = self.answer(question, ask)?;
-        if let (Some(text), Some((key, options))) = (&mut answer, padding)
-            && text.ends_with(')')
-        {
-            lock(&self.used).insert(key.clone(), options.clone());
-            if !text.contains(SOURCE_TYPE) {
-                text.insert_str(text.len() - 1, options);
-            }
-        }
         if let (Some(text), Some(names)) = (&mut answer, lock(&self.used).get(&key))
             && text.ends_with(')')
         {
@@ -270,35 +234,5 @@ impl Catalog for PinnedCatalog {
         let ask = |live: &LiveCatalog| Ok(Some(live.registry()?.unwrap_or_default()));
         let url = self.answer::<String>(REGISTRY.to_owned(), ask)?;
         Ok(url.filter(|url| !url.is_empty()))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use flow_model::DataType;
-
-    use super::*;
-    use crate::script::Script;
-
-    #[test]
-    fn a_stored_table_of_constants_keeps_its_rules() {
-        for (stored, average) in [
-            (None, DataType::Int),
-            (Some((REGISTRY, "")), DataType::Int),
-            (Some((RULES, EXACT)), DataType::Decimal(38, 20)),
-        ] {
-            let mut script = Script {
-                file: "t.sql".to_owned(),
-                text: "CREATE TABLE t AS SELECT avg(n) FROM (VALUES (1), (2)) v (n)".to_owned(),
-                zone: "UTC".to_owned(),
-                bundle: Default::default(),
-            };
-            script
-                .bundle
-                .tables
-                .extend(stored.map(|it| (it.0.to_owned(), it.1.to_owned())));
-            let job = script.plan_again("t").unwrap();
-            assert_eq!(job.plan.sinks[0].table.columns[0].data_type, average);
-        }
     }
 }

@@ -25,6 +25,8 @@ use crate::state::savepoints::{Description, Savepoint};
 /// The number of commands that a job remembers having applied.
 const APPLIED_MAX: usize = 16;
 const DROP_REMEDY: &str = "--allow-drop accepts this, or run the script as another job, with its own --name, sinks and consumer group";
+/// Ends the refusal of a job that its user need not have changed.
+const MIGRATION: &str = "\nThe job counts as changed because it had the rules of release 0.5.0, whose results can differ from those of its query. Its tables keep their rows meanwhile";
 
 /// Returns what starting `job` would do. It needs a multi-threaded runtime.
 pub fn plan_change(job: &Job, home: &Arc<Client>, defaults: &ClusterConfig) -> Result<ChangePlan> {
@@ -69,6 +71,8 @@ pub(crate) struct Change {
     pub(super) inputs: BTreeMap<usize, Input>,
     pub(crate) repairs: BTreeMap<usize, Repair>,
     pub(crate) plan: ChangePlan,
+    /// Whether an earlier release has planned the stored job by other rules.
+    pub(crate) migrates: bool,
 }
 
 impl Change {
@@ -110,6 +114,9 @@ impl Change {
         let (runtime, name) = (&context.runtime, &job.name);
         stored.check_format(name)?;
         let mut change = Self {
+            migrates: stored.precedes_exact_statements()
+                && job.plan.has_exact_sink()
+                && !stored.lineage.as_ref().is_some_and(|it| it.is_reset),
             flags: if stored.has_applied(job.change.id) {
                 ChangeFlags::default()
             } else {
@@ -132,6 +139,9 @@ impl Change {
 
         if change.stored.lineage.is_none() {
             change.infer_lineage(job, home, context)?;
+        }
+        if change.migrates {
+            change.migrate_lineage(&job.plan);
         }
         if let Some(text) = change.flags.from_savepoint.clone() {
             let savepoint = Savepoint::parse(&text, name)?;
@@ -362,6 +372,20 @@ impl Change {
 
     /// Checks that the sources still have the input, and that the sinks can be corrected.
     pub(crate) fn survey(
+        &mut self,
+        job: &Job,
+        home: &Arc<Client>,
+        context: &Context,
+        control: &Control,
+    ) -> Result<()> {
+        self.survey_replay(job, home, context, control)?;
+        if let Some(refusal) = self.plan.refusal.as_mut().filter(|_| self.migrates) {
+            *refusal += MIGRATION;
+        }
+        Ok(())
+    }
+
+    fn survey_replay(
         &mut self,
         job: &Job,
         home: &Arc<Client>,

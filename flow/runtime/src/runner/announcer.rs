@@ -14,7 +14,6 @@ use tokio::time::{sleep, timeout};
 use crate::catalog::Outputs;
 use crate::catalog::records::Records;
 use crate::catalog::stored::{Activity, Caveats, STARTING};
-use crate::hazards::Hazards;
 use crate::job::{Control, Job, JobStatus, Phase};
 use crate::retention::expired_inputs;
 use crate::state::tables::PublishedTables;
@@ -25,8 +24,6 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// An outage delays the end of a job by at most this time.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A job starts after this time even if it has not learned the source types of its inputs.
-const TYPES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Where the rows in a job's tables come from when it starts.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,16 +58,7 @@ pub(super) async fn open(
     let caveats = async |earlier: Option<Caveats>| {
         let may_lack_rows =
             results != Results::Kept || earlier.as_ref().is_some_and(|it| it.lacks_expired_rows);
-        let hazards = Hazards::of(job);
-        let compares_as_text =
-            match timeout(TYPES_TIMEOUT, hazards.mistakes_types(home, true)).await {
-                Ok(Ok(is_mistaken)) => is_mistaken,
-                Ok(Err(_)) | Err(_) => earlier.as_ref().is_some_and(|it| it.compares_as_text),
-            };
         Caveats {
-            // The job adds a missing total once it has restored its state.
-            computes_otherwise: hazards.computes_otherwise(),
-            compares_as_text,
             // The job corrects these two once it has restored its state.
             has_lost_digits: earlier.as_ref().is_some_and(|it| it.has_lost_digits),
             has_numbers_as_text: earlier.as_ref().is_some_and(|it| it.has_numbers_as_text),
@@ -110,22 +98,6 @@ pub(super) async fn await_expired_rows(plan: Arc<Plan>, home: Cluster, outputs: 
         if is_whole && home.client.metadata(Some(&[]), false).await.is_ok() {
             outputs
                 .update(|it| it.caveats.lacks_expired_rows = false)
-                .await;
-        }
-    }
-}
-
-/// Adds the notice about comparisons of text once an input has a type for which they are wrong. Its
-/// source may be upgraded, and so name its types, only after this job has started.
-pub(super) async fn await_source_types(hazards: Hazards, home: Cluster, outputs: Outputs) {
-    let mut pause = PAUSE_MIN;
-    while hazards.uses_text() {
-        sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
-        let is_told = outputs.caveats.borrow().compares_as_text;
-        if !is_told && hazards.mistakes_types(&home, false).await.unwrap_or(false) {
-            outputs
-                .update(|it| it.caveats.compares_as_text = true)
                 .await;
         }
     }

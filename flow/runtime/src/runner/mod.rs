@@ -52,7 +52,6 @@ use crate::catalog::stored::Caveats;
 use crate::change::{Change, Reset, UpgradeStatus, beginning};
 use crate::connector_file::Claim;
 use crate::handover::replay::Replay;
-use crate::hazards::Hazards;
 use crate::job::{BadRecord, Control, Environment, Job, JobStatus, Phase};
 use crate::result_topics;
 use crate::retention::{Warnings, watch_tables};
@@ -532,9 +531,6 @@ impl Runner {
             let outputs = self.control.outputs.clone();
             let expired = announcer::await_expired_rows(Arc::clone(&plan), home.clone(), outputs);
             task.spawn_on(expired, &context.runtime);
-            let (hazards, outputs) = (Hazards::of(&self.job), self.control.outputs.clone());
-            let types = announcer::await_source_types(hazards, home.clone(), outputs);
-            task.spawn_on(types, &context.runtime);
             let watch = watch_tables(name, plan, home, self.control.warnings.clone());
             task.spawn_on(watch, &context.runtime);
         }

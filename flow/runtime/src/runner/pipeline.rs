@@ -31,7 +31,6 @@ use super::sweeper::Sweeper;
 use crate::guesses;
 use crate::handover::replay::Replay;
 use crate::handover::stored;
-use crate::hazards::Hazards;
 use crate::job::{Control, Job, JobStatus, Phase};
 use crate::state::marks::Mark;
 use crate::state::owner::Owner;
@@ -87,9 +86,6 @@ pub(super) struct Pipeline<'a> {
     marks: Vec<Mark>,
     /// See [`guesses::watch`].
     has_numbers_as_text: Arc<AtomicBool>,
-    /// Whether the last submitted epoch may lack a total, if the notice about the rules of release
-    /// 0.5.0 depends on that.
-    lacks_total: Option<bool>,
     goal: Option<Goal<'a>>,
     /// Whether the states may have rows of a source that the script no longer reads.
     has_retired_rows: bool,
@@ -148,9 +144,6 @@ impl<'a> Pipeline<'a> {
             active_at: tables.all(is_kafka).then(clock::now),
             outdated: None,
             has_retired_rows: false,
-            lacks_total: (job.plan.findings.has_late_total
-                && !Hazards::of(job).computes_otherwise())
-            .then(|| engine.may_lack_total()),
             has_numbers_as_text: guesses::watch(job, &mut engine),
             engine,
             _functions: functions,
@@ -272,7 +265,6 @@ impl<'a> Pipeline<'a> {
                 let is_set = self.marks.contains(&mark);
                 self.runtime.block_on(control.announce_mark(mark, is_set));
             }
-            self.announce_total(control);
         }
         self.publish(control, false);
         self.report(control);
@@ -604,19 +596,8 @@ impl<'a> Pipeline<'a> {
                             .is_none()
                 });
             }
-            if is_committed {
-                self.announce_total(control);
-            }
             self.boundaries
                 .publish(control, self.committer.opened_at, is_committed);
-        }
-    }
-
-    /// Tells readers whether a total may be missing. All submitted epochs must be committed.
-    fn announce_total(&self, control: &Control) {
-        if let Some(lacks_total) = self.lacks_total {
-            self.runtime
-                .block_on(control.announce(|it| &mut it.computes_otherwise, lacks_total));
         }
     }
 
@@ -721,7 +702,6 @@ impl<'a> Pipeline<'a> {
                 .commit_ahead(recorder.end_epoch(&self.store, &mut epoch)?)?;
         }
         self.submit(epoch)?;
-        self.lacks_total = self.lacks_total.map(|_| self.engine.may_lack_total());
         let (mut memory, engine, _) = self.parts();
         memory.shrink_cache(engine)?;
         self.epoch_started = clock::now();

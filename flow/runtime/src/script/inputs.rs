@@ -53,11 +53,6 @@ fn widened(old: &DataType, new: &DataType) -> DataType {
     }
 }
 
-/// Whether both are integers or both are decimals, and `new` holds more values.
-fn has_more_digits(old: &DataType, new: &DataType) -> bool {
-    new.digits().is_some() && old.is_integer() == new.is_integer() && widened(old, new) != *old
-}
-
 fn column<'a>(table: &'a Table, name: &str) -> Option<&'a Column> {
     table.columns.iter().find(|it| it.name == name)
 }
@@ -70,15 +65,8 @@ fn key(table: &Table) -> std::collections::BTreeSet<&str> {
         .collect()
 }
 
-/// Returns the new declaration of a table, if a source that has the `stored` one needs it. With
-/// `keeps_width`, more digits alone are no reason.
-fn redeclared(
-    source: &Source,
-    stored: &str,
-    now: &Current,
-    has_source_types: bool,
-    keeps_width: bool,
-) -> Option<String> {
+/// Returns the new declaration of a table, if a source that has the `stored` one needs it.
+fn redeclared(source: &Source, stored: &str, now: &Current) -> Option<String> {
     let (old, mut table) = (&source.table, now.table.clone());
     let has_reader_schema = table
         .options
@@ -147,7 +135,7 @@ fn redeclared(
                 .find(|it| it.starts_with(&option))
                 .map(|it| it.trim_end_matches(','))
         });
-        has_source_types && before != after
+        before != after
     };
     let mut columns = old
         .columns
@@ -158,7 +146,6 @@ fn redeclared(
         let is_used = need.any() || key(old).contains(&*was.name);
         match column(&new.table, &was.name) {
             None => is_used && now.is_declared,
-            Some(it) if keeps_width && has_more_digits(&was.data_type, &it.data_type) => false,
             // Avro resolves the types of all columns.
             Some(it) if now.is_declared => {
                 (it.data_type != was.data_type && (is_used || is_avro))
@@ -188,20 +175,19 @@ fn redeclared(
 
 impl Script {
     /// Returns the script with the current definitions of the inputs that have other types or keys, if
-    /// there are any. Topics without a definition are sampled only for a job that has `trouble`.
+    /// there are any, or if it lacks the mark of today's rules. Topics without a definition are sampled only for a job that has `trouble`.
     pub fn with_current_inputs(
         &self,
         job: &Job,
         live: &LiveCatalog,
         trouble: Option<&Trouble>,
     ) -> Result<Option<Self>> {
-        let (must_widen, bad_record) = match trouble {
-            None | Some(Trouble::Outage | Trouble::AlteredInput) => (false, None),
-            Some(Trouble::Failure(record)) => (true, record.as_ref()),
-            Some(Trouble::DeadLetters(_) | Trouble::Replacement) => (true, None),
+        let bad_record = match trouble {
+            Some(Trouble::Failure(record)) => record.as_ref(),
+            _ => None,
         };
         let meaning = PinnedCatalog::new(self.bundle.tables.clone()).meaning();
-        self.with_inputs(job, must_widen, |schema, name, stored| {
+        self.with_inputs(job, |schema, name, stored| {
             if trouble.is_none() && stored.contains(ROW_PER_RECORD) {
                 return Ok(None);
             }
@@ -232,7 +218,7 @@ impl Script {
         writer: &Job,
         cluster: &ClusterConfig,
     ) -> Result<Option<Self>> {
-        self.with_inputs(job, true, |_, name, _| {
+        self.with_inputs(job, |_, name, _| {
             let mut tables = writer.plan.sinks.iter().map(|it| &it.table);
             let Some(table) = tables.find(|it| it.name == name && kafka::is_kafka(it)) else {
                 return Ok(None);
@@ -254,13 +240,10 @@ impl Script {
     fn with_inputs(
         &self,
         job: &Job,
-        must_widen: bool,
         find: impl Fn(Option<&str>, &str, &str) -> Result<Option<Current>>,
     ) -> Result<Option<Self>> {
         let mut script = self.clone();
-        let has_source_types =
-            flow_sql::Catalog::has_exact_rules(&*PinnedCatalog::new(self.bundle.tables.clone()));
-        let mut paddings = Vec::new();
+        PinnedCatalog::mark_rules(&mut script.bundle.tables, &job.plan);
         for (question, stored) in &mut script.bundle.tables {
             let Some((schema, name)) = question
                 .strip_prefix("read ")
@@ -271,11 +254,6 @@ impl Script {
             let Some(now) = find(Some(schema).filter(|it| !it.is_empty()), name, stored)? else {
                 continue;
             };
-            if !has_source_types {
-                paddings.extend(PinnedCatalog::padding(question, &now));
-            }
-            // The consumers of a job of release 0.5.0 keep their topic while its values fit.
-            let keeps_width = !has_source_types && !must_widen && schema == flow_sql::TYPED_SCHEMA;
             // A name that has come to mean another topic, or the records of a table, is not followed.
             let is_same = |it: &&Source| {
                 ["topic", ROW_PER_RECORD]
@@ -288,12 +266,11 @@ impl Script {
                     .sources
                     .iter()
                     .filter(is_same)
-                    .find_map(|it| redeclared(it, stored, &now, has_source_types, keeps_width))
+                    .find_map(|it| redeclared(it, stored, &now))
             {
                 *stored = text;
             }
         }
-        script.bundle.tables.extend(paddings);
         Ok(Some(script).filter(|it| it.bundle != self.bundle))
     }
 
@@ -308,39 +285,6 @@ impl Script {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_job_that_keeps_its_width_follows_only_other_kinds_of_type() {
-        let script = "CREATE TABLE t (n INT) WITH ('connector' = 'datagen');
-            CREATE TABLE u (n INT) WITH ('connector' = 'blackhole');
-            INSERT INTO u SELECT n FROM t";
-        let plan = flow_sql::plan(
-            script,
-            flow_model::Zone::UTC,
-            &crate::script::BuiltIn,
-            None,
-            None,
-        )
-        .unwrap();
-        for (data_type, keeps_width, follows) in [
-            (DataType::BigInt, false, true),
-            (DataType::BigInt, true, false),
-            (DataType::Decimal(20, 2), true, true),
-            (DataType::Double, true, true),
-            (DataType::String, true, true),
-        ] {
-            let mut now = Current {
-                table: plan.sources[0].table.clone(),
-                source_types: std::collections::BTreeMap::new(),
-                watermark: None,
-                is_declared: true,
-                untyped: Box::default(),
-            };
-            now.table.columns[0].data_type = data_type;
-            let text = redeclared(&plan.sources[0], "", &now, false, keeps_width);
-            assert_eq!(text.is_some(), follows, "{}", now.declaration());
-        }
-    }
 
     #[test]
     fn an_inferred_type_only_becomes_a_wider_number() {

@@ -197,6 +197,7 @@ impl Script {
             return Err(format!("{file}: the script has no INSERT or SELECT statement").into());
         }
         let mut job = self.job(plan, name)?;
+        PinnedCatalog::mark_rules(&mut job.operators.bundle.tables, &job.plan);
         if job.takeover.take_over {
             Assessment::of(&job)
                 .map_err(|cause| format!("{file}: cannot take over from Flink: {cause}"))?;

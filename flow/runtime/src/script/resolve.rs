@@ -61,8 +61,8 @@ impl Script {
     /// Plans the script like [`Self::plan`]. It connects to the cluster only if the script has a
     /// table that it does not declare, or is deployed with a result table.
     ///
-    /// A job keeps the definitions that it had, unless the script has changed so that it needs the
-    /// current ones. Without `inspection`, none of the script's code runs.
+    /// A job keeps the definitions that it had, unless they lack their source types or the script has
+    /// changed so that it needs the current ones. Without `inspection`, none of the script's code runs.
     /// A job that starts from a savepoint gets the definitions in it.
     pub fn resolve(
         &mut self,
@@ -82,7 +82,9 @@ impl Script {
         };
         let planned = self.plan_quietly(name, &offline, result_table, inspection);
         let has_topics = purpose.is_deployed && planned.as_ref().is_ok_and(result_topics::has_any);
-        if !offline.lacks_cluster() && !offline.lacks_rules() && !has_topics {
+        // Only the cluster can tell whether such a job is new, which decides about its keys.
+        let is_exact = planned.as_ref().is_ok_and(|it| it.plan.has_exact_sink());
+        if !offline.lacks_cluster() && !is_exact && !has_topics {
             return planned.map(|job| self.with_warnings(job));
         }
 
@@ -96,19 +98,14 @@ impl Script {
             Ok(client) if !purpose.is_reset => {
                 wait(stored_definitions(client, &job_name, purpose))?
             }
-            // The rules decide the types of the results, on which consumers depend.
+            // Consumers depend on the keys of the results.
             Ok(client) => wait(stored_definitions(client, &job_name, purpose))
                 .unwrap_or_default()
-                .map(|it| PinnedCatalog::rules_of(&it)),
+                .map(|it| PinnedCatalog::without_tables(&it)),
             Err(_) => None,
         };
-        let stored = match stored {
-            // Release 0.5.0 has stored nothing for a script that needs only the rules.
-            Some(it) if it.is_empty() && planned.is_ok() && !offline.lacks_cluster() => {
-                PinnedCatalog::earlier_rules()
-            }
-            other => other.unwrap_or_default(),
-        };
+        let stored = stored.unwrap_or_default();
+        let lacks_source_types = PinnedCatalog::lacks_source_types(&stored);
         let stored = match purpose.is_replacement {
             true => PinnedCatalog::for_new_query(stored),
             false => stored,
@@ -116,13 +113,20 @@ impl Script {
         let plan_with = |stored| {
             let catalog = PinnedCatalog::in_cluster(&job_name, stored, Arc::clone(live));
             let planned = self.plan_quietly(name, &catalog, result_table, inspection);
-            planned.map(|job| (job, catalog.used()))
+            planned.map(|job| (catalog.used(&job.plan), job))
         };
-        let rules = PinnedCatalog::rules_of(&stored);
-        let (mut job, mut definitions) = match plan_with(stored) {
-            Err(_) if !rules.is_empty() => plan_with(rules)?,
+        let kept = PinnedCatalog::without_tables(&stored);
+        let (mut definitions, mut job) = match plan_with(stored) {
+            Err(_) if !kept.is_empty() => plan_with(kept)?,
             planned => planned?,
         };
+        if lacks_source_types && job.plan.has_exact_sink() {
+            let mut script = self.clone();
+            script.bundle.tables.clone_from(&definitions);
+            if let Some(current) = script.with_current_inputs(&job, live, None)? {
+                (definitions, job) = plan_with(current.bundle.tables)?;
+            }
+        }
         definitions.extend(result_table.map(|name| (RESULT_TABLE.to_owned(), name.to_owned())));
         self.bundle.tables = definitions;
         job.operators.bundle = self.bundle.clone();

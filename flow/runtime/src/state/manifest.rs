@@ -189,6 +189,11 @@ impl Manifest {
         leftover(job, |name| connectors().any(|it| it == name))
     }
 
+    /// Whether it is from before [exact statements](Plan::is_exact), or has had none in release 0.6.0.
+    pub(crate) fn precedes_exact_statements(&self) -> bool {
+        self.format < 5
+    }
+
     pub(crate) fn is_stateless(&self) -> bool {
         self.states.is_empty()
     }

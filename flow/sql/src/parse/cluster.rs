@@ -52,22 +52,6 @@ pub fn defining_queries(script: &str) -> Vec<DefiningQuery> {
     found.collect()
 }
 
-/// Returns the name in `CREATE [OR REPLACE] VIEW`.
-pub fn created_view(statement: &str) -> Option<String> {
-    let parser = statements(statement).ok()?.pop()?;
-    parser
-        .creates_view()
-        .then(|| parser.lenient().created_table())?
-}
-
-/// Whether a statement has this name anywhere.
-pub fn has_name(statement: &str, name: &str) -> bool {
-    statements(statement)
-        .iter()
-        .flatten()
-        .any(|parser| parser.has_name(|it| it == name))
-}
-
 /// Fails for a kind of statement that does not exist here.
 pub fn check_supported(text: &str) -> Result {
     statements(text)

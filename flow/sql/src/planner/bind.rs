@@ -53,8 +53,6 @@ pub(super) struct Scope {
     pub(super) may_multiply: bool,
     /// The [order](super::inherited_order) that the rows have from their only table.
     pub(super) order: Vec<SortKey>,
-    /// Whether they have one in PostgreSQL that the rules of release 0.5.0 do not pass on.
-    pub(super) has_lost_order: bool,
 }
 
 pub(super) fn bindings(table: Option<&Name>, items: Vec<Named>) -> Vec<Binding> {
@@ -330,7 +328,6 @@ impl Planner<'_> {
         term: &Term,
         mut args: Vec<Expr>,
     ) -> Result<Expr, String> {
-        self.note_operation(scope, term, &args);
         let name = match &term.kind {
             TermKind::Literal(literal) => return Ok((**literal).clone()),
             TermKind::Cast(to, or_null) => {
@@ -400,7 +397,6 @@ impl Planner<'_> {
             }
             TermKind::Cast(to, or_null) => {
                 let value = self.resolve(scope, &args[0])?;
-                self.note_operation(scope, term, std::slice::from_ref(&value));
                 self.cast(value, to, *or_null)
                     .and_then(|it| self.kept_cast(it))
             }

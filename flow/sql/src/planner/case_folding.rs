@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use flow_model::DataType;
-use flow_plan::Node;
 
 use super::Planner;
 use super::bind::Binding;
@@ -73,32 +72,12 @@ impl Planner<'_> {
         }
     }
 
-    /// Whether the second reading has other operators than the `written` one, which a job of release
-    /// 0.5.0 keeps.
-    fn folds_otherwise(&mut self, parser: &mut Parser, query: &Query, written: &[Node]) -> bool {
-        let Ok(mut folded) = parser.query() else {
-            return false;
-        };
-        folded.order.truncate(query.order.len());
-        self.cluster.reading.is_folded = true;
-        self.subquery(&folded, None).is_ok() && {
-            let own = self.plan.nodes.iter().map(|it| (&it.inputs, &it.operator));
-            own.ne(written.iter().map(|it| (&it.inputs, &it.operator)))
-        }
-    }
-
     fn read_twice(&mut self, query: &Query, tokens: &Parser) -> Result<Subquery> {
         let mut second = Box::new(self.clone());
         let written = self.subquery(query, None)?;
         let Some(mut parser) = tokens.with_folded_aliases(&self.cluster.reading.exact_names) else {
             return Ok(written);
         };
-        if !self.cluster.is_exact() {
-            let can_differ = self.cluster.view_depth > FOLDED_DEPTH_MAX
-                || second.folds_otherwise(&mut parser, query, &self.plan.nodes);
-            self.note_departure(can_differ);
-            return Ok(written);
-        }
         if self.cluster.view_depth > FOLDED_DEPTH_MAX {
             return fail(
                 query.position,

@@ -47,7 +47,7 @@ pub(crate) struct Cluster {
     /// Whether a shell runs the statement, and waits for its end.
     pub(crate) is_interactive: bool,
     /// Whether a shell runs the statement, and PostgreSQL could not.
-    returns_doubles: bool,
+    pub(super) returns_doubles: bool,
     /// Whether the statement reads topics only up to their present ends.
     pub(super) is_finite: bool,
     /// Whether the statement, or a view that it reads, has a division.
@@ -86,8 +86,6 @@ pub(crate) struct Cluster {
     pub(super) has_open_window: bool,
     /// Those windows, of all statements so far.
     pub(super) open_windows: Vec<super::open_windows::OpenWindows>,
-    /// See [`Catalog::has_exact_rules`].
-    has_exact_rules: bool,
     /// The tokens of the current statement, if it may be planned again with its names in lower case.
     tokens: Option<Arc<Parser>>,
     /// The columns that each table had when the stored view that is being planned was created.
@@ -97,7 +95,6 @@ pub(crate) struct Cluster {
     pub(super) case_twins: std::collections::BTreeSet<String>,
     pub(super) mixed_scales: super::scales::MixedScales,
     pub(super) plain_text: super::plain_text::PlainText,
-    pub(super) departures: super::departures::Departures,
     /// The sinks of the statements that were [exact](Self::is_exact).
     pub(super) exact_sinks: Vec<usize>,
     /// The columns of the latest result that have a source type.
@@ -116,9 +113,9 @@ impl Cluster {
         self.names_metadata |= parser.has_name(|it| crate::catalog::METADATA_COLUMNS.contains(&it));
     }
 
-    /// Whether the statement has PostgreSQL's semantics without the exceptions of release 0.5.0.
+    /// Whether the statement has PostgreSQL's semantics.
     pub(super) fn is_exact(&self) -> bool {
-        self.has_exact_rules && self.rules != Rules::Flink
+        self.rules != Rules::Flink
     }
 
     /// See [`Catalog::has_earlier_meanings`].
@@ -133,13 +130,7 @@ impl Cluster {
 
     /// Whether the statement is a job without event time, all of which a query could compute.
     pub(super) fn is_timeless_job(&self) -> bool {
-        self.is_exact() && !self.is_interactive && self.rules == Rules::Query
-    }
-
-    /// Chooses the rules for one value of a shell's `INSERT`.
-    pub(super) fn set_exact(&mut self, is_exact: bool) {
-        self.has_exact_rules = is_exact && self.catalog.iter().any(|it| it.has_exact_rules());
-        self.returns_doubles = false;
+        !self.is_interactive && self.rules == Rules::Query
     }
 
     /// Whether quotients and averages are decimals.
@@ -232,7 +223,6 @@ impl Planner<'_> {
         let is_view = parser.is("CREATE") && parser.names_materialized_view();
         if rules.is_empty()
             && (is_view || parsed.as_ref().is_ok_and(|it| self.means_query(it, parser)))
-            && self.cluster.catalog.iter().any(|it| it.has_exact_rules())
         {
             // Such rows are computed once, so they may have the current time and random values.
             self.cluster.may_be_random = !is_view && parser.is_random();
@@ -244,9 +234,6 @@ impl Planner<'_> {
             });
         }
         self.cluster.is_read = rules.iter().any(|it| *it != Rules::Flink);
-        self.cluster.has_exact_rules = self.cluster.is_read
-            && parsed.is_ok()
-            && self.cluster.catalog.iter().any(|it| it.has_exact_rules());
         let rules = rules.into_iter().max();
         let Some(rules) = rules.filter(|it| *it != Rules::Flink) else {
             // The grammar of queries has read further, and Flink's would only stop at one of its
@@ -286,38 +273,16 @@ impl Planner<'_> {
         self.cluster.may_lack_event_time = rules == Rules::Query
             && parser.needs_event_time()
             && !parser.needs_watermark()
-            && self.cluster.has_exact_rules
             && !self.cluster.has_earlier_meanings();
         self.cluster.rules = match parser.needs_event_time() {
             true => Rules::Stream,
             false => rules,
         };
-        self.cluster.tokens = self.cluster.is_exact().then(|| Arc::new(parser.lenient()));
+        self.cluster.tokens = Some(Arc::new(parser.lenient()));
         if self.chosen_zone().is_none() {
             (self.default_zone, self.plan.settings.zone) = (Zone::UTC, Zone::UTC);
         }
         Ok(statement)
-    }
-
-    /// A job of release 0.5.0 takes `char(n)` for text. Its readers still have to ignore the blanks,
-    /// so the columns of its result get that type where today's rules would give it.
-    pub(super) fn find_padded_results(&mut self, query: &crate::ast::Query, star: super::Star) {
-        let has_types = self
-            .cluster
-            .imported
-            .values()
-            .any(|it| it.source_types.iter().any(|it| !it.1.is_plain_text()));
-        if self.cluster.has_exact_rules || self.cluster.rules == Rules::Flink || !has_types {
-            return;
-        }
-        let mut exact = self.clone();
-        exact.cluster.has_exact_rules = true;
-        if exact.result(query, star).is_ok() {
-            self.cluster.result_types = exact.cluster.result_types;
-            self.cluster
-                .result_types
-                .retain(|it| matches!(it.1, SourceType::Padded(_)));
-        }
     }
 
     /// The time zone, if the script has set one.

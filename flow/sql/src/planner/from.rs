@@ -68,8 +68,6 @@ impl Planner<'_> {
     pub(super) fn joined(&mut self, items: &[Joined]) -> Result<Scope> {
         // The scope has no rows meanwhile, so that ON adds no columns.
         let (mut scope, mut rows) = (Scope::default(), None);
-        let mut behind_comma = items.iter().skip_while(|it| !it.follows_comma);
-        self.note_departure(behind_comma.any(|it| it.kind.keeps(1) || it.is_natural));
         let items = &match self.cluster.is_exact() {
             true => with_commas_last(items),
             false => items.to_vec(),
@@ -105,7 +103,6 @@ error
         }
         if items.len() > 1 {
             scope.order.clear();
-            scope.has_lost_order = false;
         }
         scope.node = Some(rows.unwrap_or_else(|| self.single_row(Vec::new())));
         Ok(scope)
@@ -167,7 +164,6 @@ error
                 let node = self.table(table, item.as_of.is_some())?;
                 let own = self.sorted_scope(node);
                 scope.order.clone_from(&own.order);
-                scope.has_lost_order = own.has_lost_order;
                 (own.rows(item.position)?, own.bindings)
             }
             (table, _) => {
@@ -323,12 +319,6 @@ error
             let widens = right.is_numeric()
                 && !right.is_integer()
                 && (left.is_integer() || (right.is_approximate() && left != right));
-            let has_other_type = if item.kind.keeps(1) {
-                super::departures::unite_otherwise(&pair)
-            } else {
-                widens
-            };
-            self.note_departure(has_other_type || super::departures::compare_otherwise(&pair));
             if super::scales::differ(pair.iter()) {
                 self.cluster.mixed_scales.names.push(name.text.clone());
             }

@@ -168,12 +168,8 @@ impl Planner<'_> {
         }
         let common = (0..items.len()).collect();
         let sets = self.sets(scope, &written, input, &mut items)?;
-        if sets.len() > 1 {
-            let checked = check_sets(scope, &sets, &items);
-            self.note_departure(checked.is_err());
-            if self.cluster.is_exact() {
-                checked.at(position)?;
-            }
+        if sets.len() > 1 && self.cluster.is_exact() {
+            check_sets(scope, &sets, &items).at(position)?;
         }
         let sets = self.arranged(sets.iter().map(|set| set | &common).collect());
         let keys = items.clone();
@@ -239,8 +235,7 @@ impl Planner<'_> {
         let input = if sets.len() > 1 {
             let copies = self.copy_into_sets(input, &sets, &keys, &items[key_count..], &written)?;
             let totals = sets.iter().take_while(|it| it.is_empty()).count();
-            self.note_total(input, totals > 0);
-            if totals > 0 && self.cluster.is_exact() && self.has_row_without_input(&calls) {
+            if totals > 0 && self.has_row_without_input(&calls) {
                 let known = Vec::from_iter((0..totals).map(|set| Some((keys.len(), number(set)))));
                 self.with_ignored_rows(copies, self.identity(copies), &mut calls, &known)
                     .at(position)?
@@ -260,7 +255,6 @@ impl Planner<'_> {
             calls = merged;
             panes
         } else {
-            self.note_total(input, keys.is_empty() && self.creates_table);
             self.project(input, items)
         };
         let mut node = self
@@ -306,7 +300,6 @@ impl Planner<'_> {
             .map(|condition| scope.grouped(&ungrouped(condition), position))
             .collect::<Result<_>>()?;
         scope.order.clear();
-        scope.has_lost_order = false;
         (scope.node, scope.total) = (Some(node), is_total.then_some(node));
         Ok(())
     }
@@ -406,18 +399,12 @@ impl Planner<'_> {
                 format!("{} is not supported with OVER", term.function()),
             );
         };
-        if term
-            .args
-            .iter()
-            .any(|it| matches!(it.kind, TermKind::Star) && !it.args.is_empty())
-        {
-            if self.cluster.is_exact() {
-                return fail(
-                    term.position,
-                    "a job cannot aggregate table.*; name a column of that table",
-                );
-            }
-            self.note_count_of_table();
+        let is_table = |it: &Term| matches!(it.kind, TermKind::Star) && !it.args.is_empty();
+        if self.cluster.is_exact() && term.args.iter().any(is_table) {
+            return fail(
+                term.position,
+                "a job cannot aggregate table.*; name a column of that table",
+            );
         }
         let mut args = self.bind_all(
             scope,
@@ -428,7 +415,6 @@ impl Planner<'_> {
         if let (Reducer::Count, true, [value]) = (reducer, call.distinct, &mut args[..]) {
             *value = self.key(value.clone(), false).at(term.position)?;
         }
-        self.note_aggregate(term, reducer, &args);
         let widened = self
             .widen((&call.name, reducer), &mut args)
             .at(term.position)?;

@@ -63,10 +63,9 @@ pub(super) fn check_sets(scope: &Scope, sets: &Sets, keys: &[Named]) -> Result<(
 impl Planner<'_> {
     /// Sorts the sets, so the empty ones come first. PostgreSQL repeats the groups of a repeated set, and
     /// Flink does not.
-    pub(super) fn arranged(&mut self, mut sets: Sets) -> Sets {
+    pub(super) fn arranged(&self, mut sets: Sets) -> Sets {
         sets.sort();
         if !self.cluster.is_exact() {
-            self.note_departure(sets.windows(2).any(|it| it[0] == it[1]));
             sets.dedup();
         }
         sets

@@ -24,11 +24,7 @@ impl Planner<'_> {
             && sorted.width == self.width(node)
             && self.cluster.rules == Rules::Query
         {
-            if self.cluster.is_exact() {
-                (scope.node, scope.order) = (Some(sorted.node), sorted.keys);
-            } else {
-                scope.has_lost_order = true;
-            }
+            (scope.node, scope.order) = (Some(sorted.node), sorted.keys);
         }
         scope
     }

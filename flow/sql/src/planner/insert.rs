@@ -309,8 +309,6 @@ impl Planner<'_> {
         self.add(self.after(input, Operator::Sink(self.plan.sinks.len())));
         if self.cluster.is_exact() {
             self.cluster.exact_sinks.push(self.plan.sinks.len());
-        } else if self.has_earlier_rules() {
-            self.cluster.departures.sinks.push(self.plan.sinks.len());
         }
         self.plan.sinks.push(Sink {
             table,

@@ -178,8 +178,7 @@ impl Planner<'_> {
             let node = self.join(request);
             return self.add(self.after(node, flow_plan::Operator::Filter(timed)));
         }
-        if self.cluster.is_exact()
-            && self.cluster.rules == super::Rules::Query
+        if self.cluster.rules == super::Rules::Query
             && let Some(node) = self.without_cross_product(&request)
         {
             self.joins.insert(node, request);
@@ -389,11 +388,6 @@ impl Planner<'_> {
         is_key: impl Fn(&Expr) -> bool,
     ) -> Prepared {
         let (visible, mut pairs) = (inputs.map(|input| self.width(input)), Vec::new());
-        let has_rounded_key = |it: &Expr| {
-            key_pair(it, visible[0]).is_some()
-                && flow_expr::numeric::unrounded_type(it.children()).is_some()
-        };
-        self.note_departure(conditions.iter().any(has_rounded_key));
         conditions.retain(|condition| {
             key_pair(&self.with_exact_keys(condition), visible[0])
                 .filter(|pair| is_key(&pair[1]))

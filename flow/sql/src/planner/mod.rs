@@ -9,7 +9,6 @@ mod catalog;
 mod clock;
 mod cluster;
 mod constraints;
-mod departures;
 mod dialect;
 mod flink_functions;
 mod frames;
@@ -289,9 +288,6 @@ impl<'a> Planner<'a> {
         plan.find_views(&self.cluster.exact_sinks, &|it| {
             it.options.get(crate::OWNS_TOPIC).is_some()
         });
-        plan.findings.departs_from_query = self.cluster.departures.are_found;
-        plan.findings.has_late_total = self.cluster.departures.has_late_total;
-        plan.set_earlier_sinks(&self.cluster.departures.sinks);
         for (path, entry) in &self.catalog {
             if let catalog::Entry::Table(table) = entry {
                 let types = table.source_types.iter();

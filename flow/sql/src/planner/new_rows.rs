@@ -215,6 +215,7 @@ impl Planner<'_> {
         let name = self.without_default_schema(name);
         self.with.clear();
         (self.cluster.rules, self.cluster.is_finite) = (Rules::Stream, false);
+        self.cluster.returns_doubles = false;
         self.plan.settings.zone = self.chosen_zone().unwrap_or(Zone::UTC);
         self.plan.settings.drop_nulls = false;
         self.import(&name, Access::Write)?;
@@ -378,7 +379,6 @@ impl Planner<'_> {
 
     /// Binds a value with the functions and the arithmetic of queries.
     fn computed_value(&mut self, term: &Term, to: &DataType) -> Result<Expr> {
-        self.cluster.set_exact(true);
         let value = match self.cluster.dialect() {
             Some(_) => self.operand(&mut Scope::default(), term).and_then(|value| {
                 // A double keeps the digits of a small quotient, which a decimal would round away.
@@ -390,9 +390,13 @@ impl Planner<'_> {
             }),
             None => self.bind(&mut Scope::default(), term),
         };
-        self.cluster.set_exact(false);
         // The dialect's advice is about views.
-        value.or_else(|error| self.bind(&mut Scope::default(), term).and(Err(error)))
+        value.or_else(|error| {
+            let rules = std::mem::replace(&mut self.cluster.rules, Rules::Flink);
+            let own = self.bind(&mut Scope::default(), term);
+            self.cluster.rules = rules;
+            own.and(Err(error))
+        })
     }
 
     /// Binds a constructor, whose arguments get these types.

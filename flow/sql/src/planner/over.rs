@@ -141,7 +141,6 @@ impl Planner<'_> {
             && (sees_order
                 || ["ROW_NUMBER", "LAG", "LEAD"].contains(&term.function())
                 || (!ignores_frame && matches!(frame, Some(Frame::Rows(_)))));
-        self.note_departure(inherits && scope.has_lost_order);
         if inherits {
             exprs.extend(self.inherited_keys(scope, input));
         }

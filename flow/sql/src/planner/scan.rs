@@ -18,23 +18,21 @@ impl Planner<'_> {
     /// A `versioned` table is the right side of a temporal join, which takes upserts as they are.
     pub(super) fn scan(&mut self, name: &Name, hints: &Options, versioned: bool) -> Result<usize> {
         // The statement is then planned again with its names in lower case.
-        if name.qualifiers.is_empty()
+        if self.cluster.is_exact()
+            && name.qualifiers.is_empty()
             && self.local(name).is_none()
             && let Some((other, ..)) = self
                 .with
                 .iter()
                 .find(|it| it.0.eq_ignore_ascii_case(&name.text))
         {
-            if self.cluster.is_exact() {
-                return fail(
-                    name.position,
-                    format!(
-                        "`{}` differs from the WITH query `{other}` only in case; spell them alike, or rename that query",
-                        name.text
-                    ),
-                );
-            }
-            self.note_departure(true);
+            return fail(
+                name.position,
+                format!(
+                    "`{}` differs from the WITH query `{other}` only in case; spell them alike, or rename that query",
+                    name.text
+                ),
+            );
         }
         self.import(name, Access::Read)?;
         self.sorted = self.local(name).and_then(|it| it.2.clone());

@@ -77,7 +77,6 @@ impl Planner<'_> {
             node,
             width,
             order: keys,
-            has_lost_order,
             ..
         } = match &query.tokens {
             Some(tokens) if self.cluster.rules != Rules::Flink => {
@@ -85,7 +84,7 @@ impl Planner<'_> {
             }
             _ => self.subquery(query, None),
         }?;
-        self.sorted = (has_lost_order || !keys.is_empty()).then_some(Sorted { node, width, keys });
+        self.sorted = (!keys.is_empty()).then_some(Sorted { node, width, keys });
         Ok(self.truncate(node, width))
     }
 
@@ -94,9 +93,7 @@ impl Planner<'_> {
         self.star = star;
         let node = self.query(query)?;
         self.check_clock(node).at(query.position)?;
-        let node = self.with_result_types(node).at(query.position)?;
-        self.find_padded_results(query, star);
-        Ok(node)
+        self.with_result_types(node).at(query.position)
     }
 
     /// A query whose `WHERE` may read the columns of `outer`.
@@ -117,7 +114,6 @@ impl Planner<'_> {
         };
         let skips_total = query.limit == Some(0) || query.offset > 0;
         let empty_result = self.empty_result(&scope, &items, query.position)?;
-        self.note_departure(skips_total && empty_result.is_some());
         let empty_result = empty_result.filter(|_| !(skips_total && self.cluster.is_exact()));
         let (width, mut columns) = (items.len(), Vec::new());
         let distinct_on = match &query.body {
@@ -141,8 +137,6 @@ impl Planner<'_> {
                         }
                         _ => None,
                     };
-                    self.note_departure(is_ranked && choice.is_some());
-                    let choice = choice.filter(|_| self.cluster.is_exact());
                     let expr = self.bind(&mut scope, choice.unwrap_or(term))?;
                     self.place(scope.rows(query.position)?, &mut items, expr)
                 }
@@ -153,7 +147,6 @@ impl Planner<'_> {
         let mut distinct_keys = columns.split_off(query.order.len());
         let mut order = sort_keys(&query.order, &columns);
         if order.is_empty() {
-            self.note_departure(is_ranked && scope.has_lost_order);
             order.clone_from(&scope.order);
             for key in &mut order {
                 key.column = self.place(rows, &mut items, self.column(rows, key.column));
@@ -227,7 +220,6 @@ impl Planner<'_> {
             correlation,
             empty_result,
             order,
-            has_lost_order: scope.has_lost_order,
         })
     }
 
@@ -395,7 +387,6 @@ impl Planner<'_> {
     }
 
     pub(super) fn values(&mut self, rows: Vec<Vec<Expr>>) -> Result<usize, String> {
-        self.note_union(&rows, false);
         let rows = unify_columns(rows, self)?
             .into_iter()
             .map(|row| flow_expr::call("ROW", row))
@@ -436,7 +427,6 @@ impl Planner<'_> {
                 .iter()
                 .map(|input| Vec::from_iter(self.identity(*input).into_iter().map(|item| item.1))),
         );
-        self.note_union(&rows, true);
         let rows = unify_columns(rows, self)?;
         let names: Vec<_> = self
             .identity(inputs[0])

@@ -148,7 +148,6 @@ impl Planner<'_> {
             return flow_expr::call(name, args);
         }
         if name == "IS DISTINCT FROM"
-            && self.cluster.is_exact()
             && args.iter().any(|it| it.data_type.is_approximate())
             && let Some(test) = standard::distinguish_doubles(args.clone())?
         {
@@ -218,8 +217,7 @@ impl Planner<'_> {
         match (reducer, &mut *args) {
             _ if self.cluster.rules == Rules::Flink => {}
             (R::Sum, [value])
-                if value.data_type == DataType::BigInt
-                    || (value.data_type == standard::WHOLE_NUMBER && self.cluster.is_exact()) =>
+                if [DataType::BigInt, standard::WHOLE_NUMBER].contains(&value.data_type) =>
             {
                 convert(value, &standard::WHOLE_NUMBER)?;
                 return Ok(Some(standard::WHOLE_NUMBER));
@@ -243,19 +241,16 @@ impl Planner<'_> {
             (R::Lag | R::Lead, [value, _, default]) => {
                 let mut both = [value.clone(), default.clone()];
                 source_types::unify(both.iter_mut().collect())?;
-                if self.cluster.is_exact() {
-                    numeric::unify(&mut both)?;
-                    if let Some(common) =
-                        flow_expr::common_type(&both[0].data_type, &both[1].data_type)
-                    {
-                        convert(&mut both[0], &common)?;
-                    }
+                numeric::unify(&mut both)?;
+                if let Some(common) = flow_expr::common_type(&both[0].data_type, &both[1].data_type)
+                {
+                    convert(&mut both[0], &common)?;
                 }
                 [*value, *default] = both;
             }
             (R::Min | R::Max, [value]) => {
                 self.check_order_of(&value.data_type)?;
-                if !self.cluster.is_exact() || self.cluster.rules == Rules::Stream {
+                if self.cluster.rules == Rules::Stream {
                     *value = standard::without_nan(value.clone())?;
                 }
             }
@@ -298,8 +293,7 @@ impl Planner<'_> {
                 object: Object::Table { .. },
                 ..
             }
-        ) && self.cluster.is_exact()
-            && self.cluster.rules == Rules::Query
+        ) && self.cluster.rules == Rules::Query
             && self.plan.settings.state_ttl_ms.is_none()
             && self.functions.is_empty()
     }

@@ -25,8 +25,6 @@ pub(super) struct Subquery {
     /// partners.
     pub(super) empty_result: Option<Vec<Expr>>,
     pub(super) order: Vec<SortKey>,
-    /// See [`Scope::has_lost_order`].
-    pub(super) has_lost_order: bool,
 }
 
 fn is_outer(column: usize) -> bool {
@@ -186,7 +184,7 @@ impl Planner<'_> {
         let ([equality], []) = (&test.equalities[..], &test.correlation[..]) else {
             return None;
         };
-        let is_timeless = self.cluster.is_exact() && self.cluster.rules == super::Rules::Query;
+        let is_timeless = self.cluster.rules == super::Rules::Query;
         let (("=", [value, other]), true) = (parts(equality), is_timeless) else {
             return None;
         };
@@ -336,10 +334,6 @@ impl Planner<'_> {
                     subquery.width
                 ),
             );
-        }
-        for (index, value) in values.iter().enumerate() {
-            let operands = [value.clone(), self.column(subquery.node, index)];
-            self.note_departure(super::departures::compare_otherwise(&operands));
         }
         let equal = |(index, value)| {
             let operands = vec![

@@ -1,4 +1,5 @@
-//! Deploys a view again when an input has got other types, another key or a new topic.
+//! Deploys a view again when an input has got other types, another key or a new topic, and once
+//! if it had the rules of release 0.5.0.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -237,8 +238,13 @@ impl View {
                 Ok(()) => drop(self.obstacles.send_replace(None)),
                 Err(Error::Failed(cause) | Error::Denied(cause)) => {
                     let cause = flow_state::quoting::without_values(&cause);
+                    let change =
+                        match *self.job.definitions() == self.deployment.script.bundle.tables {
+                            true => "an input has",
+                            false => "the rules have",
+                        };
                     let text = format!(
-                        "an input has changed, and the job keeps its rows because it cannot follow: {cause}"
+                        "{change} changed, and the job keeps its rows because it cannot follow: {cause}"
                     );
                     if self.obstacles.send_replace(Some(text.clone())).as_ref() != Some(&text) {
                         tracing::warn!("job '{}': {text}", self.job.name);

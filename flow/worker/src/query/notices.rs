@@ -87,20 +87,19 @@ pub(super) async fn states_after_backfill(client: &Client, topic: &str) -> Resul
 /// The kinds of caveats that a table has. A job that has only stopped is none of them, since it leaves the
 /// rows at least as current as they were at a query's start.
 #[derive(Clone, Copy)]
-pub(super) struct Defects([bool; 8]);
+pub(super) struct Defects([bool; 7]);
 
 impl Defects {
     pub(super) fn of<'a>(caveats: impl Iterator<Item = &'a Caveats>) -> Self {
-        let mut kinds = [false; 8];
+        let mut kinds = [false; 7];
         for it in caveats {
             kinds[0] |= it.incomplete.is_some();
             kinds[1] |= it.has_set_aside;
             kinds[2] |= it.lacks_expired_rows;
             kinds[3] |= it.is_outdated;
             kinds[4] |= !it.suspected_losses.is_empty();
-            kinds[5] |= it.computes_otherwise || it.compares_as_text;
-            kinds[6] |= it.has_lost_digits;
-            kinds[7] |= it.has_numbers_as_text;
+            kinds[5] |= it.has_lost_digits;
+            kinds[6] |= it.has_numbers_as_text;
         }
         Self(kinds)
     }
@@ -305,11 +304,10 @@ impl Chain {
                 has_set_aside,
                 lacks_expired_rows,
                 is_outdated,
-                computes_otherwise,
-                compares_as_text,
                 has_lost_digits,
                 has_numbers_as_text,
                 suspected_losses,
+                ..
             } = caveats;
             notices.extend(incomplete.map(|it| {
                 let it = if names_all {
@@ -330,24 +328,6 @@ impl Chain {
                 notices.push(format!(
                     "{job} is outdated, so table `{table}` may differ from its query{}",
                     shown(obstacle)
-                ));
-            }
-            let faults = [
-                (
-                    computes_otherwise,
-                    "a sum or an average can keep a corrected value or an overflow, or a part of the query has another meaning",
-                ),
-                (
-                    compares_as_text,
-                    "types such as char(n), citext and enums are taken for text",
-                ),
-            ];
-            let faults = Vec::from_iter(faults.iter().filter(|it| it.0).map(|it| it.1));
-            if !faults.is_empty() {
-                notices.push(format!(
-                    "table `{table}` may differ from its query, because {job} has the rules of release 0.5.0, by which {}; \
-                    if its inputs still have all their records, drop that job's table and create it again",
-                    faults.join(", and ")
                 ));
             }
             notices.extend(has_lost_digits.then(|| {

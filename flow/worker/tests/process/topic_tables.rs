@@ -559,7 +559,7 @@ fn views_hints_and_zones_mean_the_same_in_both_engines() {
         cluster.broker.send(batches("o", 0, [timed(pair)]));
     }
     let run = |sql: &str| cluster.sql(sql).succeeds();
-    let view = "CREATE VIEW v AS SELECT * FROM o;";
+    let view = "CREATE TEMPORARY VIEW v AS SELECT * FROM o;";
     let hinted = "o /*+ OPTIONS('scan.startup.mode' = 'earliest-offset') */";
     let items = "CAST(w AS INT) AS i, round(w) + 1 AS r, count(*) OVER (ORDER BY _timestamp) AS c";
     let rows = "i,r,c\n2,3.0,1\n0,1.0,2\n2,3.0,3\n";

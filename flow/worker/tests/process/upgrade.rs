@@ -371,141 +371,194 @@ fn a_job_of_format_1_that_cannot_recall_its_old_rows_starts_over_as_advised() {
     assert_eq!(results(&broker, 1, "out"), results(&broker, 1, "fresh"));
 }
 
-#[test]
-fn a_view_of_release_0_5_0_and_its_savepoint_keep_their_types() {
+/// The job `job` of release 0.5.0, which has read the sales `a:1` and `b:2`, and has the savepoint `s`.
+struct EarlierView {
+    broker: Broker,
+    workspace: Workspace,
+}
+
+impl EarlierView {
     const ARCHIVE: &str = "4_view";
-    let script = |table: &str| {
+    const SALES: &str = "sales /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */";
+
+    /// The stored job has the `mean` `avg(v)`, which was a double.
+    fn script(table: &str, mean: &str) -> String {
         format!(
-"CREATE TABLE {table} AS SELECT k, avg(v) AS mean, rank() OVER (ORDER BY sum(v)) AS place
-             FROM sales /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */ GROUP BY k")
-    };
-    let sell = |broker: &Broker, sale: &str| broker.send(batches("sales", 0, [record(sale)]));
-    if let Some(released) = std::env::var_os("FLOW_RELEASED_BIN") {
-        let (mut broker, workspace) = (Broker::start(), Workspace::new(&script("means")));
-        broker.create("sales", 1);
-        broker.admin("topic alter sales --set retention.ms=-1");
-        sell(&broker, r#"{"k": "a", "v": 1}"#);
-        sell(&broker, r#"{"k": "b", "v": 2}"#);
-        for arguments in ["run job.sql --name job", "savepoint create job s"] {
-            let mut worker = Command::new(&released);
-            worker
-                .args(arguments.split(' '))
-                .args(["-b", &broker.address])
-                .envs(crate::harness::FREE_QUERY_PORTS);
-            Process::spawn(worker.current_dir(workspace.path(""))).succeeds();
-        }
-        broker.copy_directory("data", workspace.path("broker").to_str().unwrap());
-        tar(&workspace, ARCHIVE, "-czf", &["broker"]);
-        return;
+            "CREATE TABLE {table} AS SELECT k, {mean} AS mean, rank() OVER (ORDER BY sum(v)) AS place
+            FROM {} GROUP BY k",
+            Self::SALES
+        )
     }
 
-    let (mut broker, workspace) = (Broker::start(), Workspace::new(""));
-    tar(&workspace, ARCHIVE, "-xzf", &[]);
-    broker.copy_directory(workspace.path("broker").to_str().unwrap(), "data");
-    let stored = manifest(&broker);
-    sell(&broker, r#"{"k": "a", "v": 2}"#);
-    let run = |table: &str, flags: &str| {
-        workspace.write("job.sql", script(table));
-        workspace.write(
-            "ask.sql",
-            format!("SELECT mean, place, arrow_typeof(mean) = 'Float64' AS is_double FROM {table} WHERE k = 'a'"),
-        );
-        let flow = |command: &str| {
-            workspace
-                .flow(&format!("{command} -b {}", broker.address))
-                .succeeds()
-        };
-        flow(&format!("run job.sql --name {flags}"));
-        flow("sql -f ask.sql -o csv").replace("mean,place,is_double\n", "")
-    };
-    assert_eq!(run("means", "job"), "1.5,2,true\n");
-    assert_eq!(manifest(&broker)["states"], stored["states"]);
-    assert_eq!(
-        run("restored", "restored --from-savepoint job/s"),
-        "1.5,2,true\n"
-    );
-    assert_eq!(run("means", "job --reset"), "1.5,2,true\n");
-    assert_eq!(run("fresh", "fresh"), "1.5,2,false\n");
+    fn empty() -> Self {
+        Self {
+            broker: Broker::start(),
+            workspace: Workspace::new(""),
+        }
+    }
+
+    fn restored() -> Self {
+        let mut view = Self::empty();
+        tar(&view.workspace, Self::ARCHIVE, "-xzf", &[]);
+        let directory = view.workspace.path("broker");
+        view.broker
+            .copy_directory(directory.to_str().unwrap(), "data");
+        view
+    }
+
+    fn record(released: &Path) {
+        let mut view = Self::empty();
+        view.workspace
+            .write("job.sql", Self::script("means", "avg(v)"));
+        view.broker.create("sales", 1);
+        view.broker.admin("topic alter sales --set retention.ms=-1");
+        view.sell("a", 1);
+        view.sell("b", 2);
+        for arguments in ["run job.sql --name job", "savepoint create job s"] {
+            let mut worker = Command::new(released);
+            worker
+                .args(arguments.split(' '))
+                .args(["-b", &view.broker.address])
+                .envs(crate::harness::FREE_QUERY_PORTS);
+            Process::spawn(worker.current_dir(view.workspace.path(""))).succeeds();
+        }
+        let directory = view.workspace.path("broker");
+        view.broker
+            .copy_directory("data", directory.to_str().unwrap());
+        tar(&view.workspace, Self::ARCHIVE, "-czf", &["broker"]);
+    }
+
+    fn sell(&self, k: &str, v: i64) {
+        let sale = json!({"k": k, "v": v}).to_string();
+        self.broker.send(batches("sales", 0, [record(&sale)]));
+    }
+
+    fn flow(&self, command: &str) -> Process {
+        self.workspace
+            .flow(&format!("{command} -b {}", self.broker.address))
+    }
+
+    fn run(&self, script: &str, flags: &str) -> Process {
+        self.workspace.write("job.sql", script);
+        self.flow(&format!("run job.sql --name {flags}"))
+    }
+
+    fn ask(&self, query: &str) -> String {
+        self.workspace.write("ask.sql", query);
+        let mut shell = self.flow("sql -f ask.sql -o csv");
+        shell.exit_code();
+        Vec::from_iter(shell.stdout().lines().skip(1)).join(" ")
+    }
+
+    /// Returns the mean and the place of `a`, and whether that mean is a double.
+    fn first(&self, table: &str) -> String {
+        self.ask(&format!(
+            "SELECT round(mean::numeric, 1), place, arrow_typeof(mean) = 'Float64' FROM {table} WHERE k = 'a'"
+        ))
+    }
 }
 
 #[test]
-fn readers_are_told_of_a_wrong_view_of_0_5_0_until_it_is_created_again() {
-    const NOTICE: &str = "job 'job' has the rules of release 0.5.0";
-    const SALES: &str = "sales /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */";
-    let (mut broker, workspace) = (Broker::start(), Workspace::new(""));
-    tar(&workspace, "4_view", "-xzf", &[]);
-    broker.copy_directory(workspace.path("broker").to_str().unwrap(), "data");
-    let flow = |command: &str| workspace.flow(&format!("{command} -b {}", broker.address));
-    let run = |statement: &str, flags: &str| {
-        workspace.write("job.sql", statement);
-        flow(&format!("run job.sql --name {flags}")).succeeds();
-    };
-    // Returns the result, and whether it has the notice.
-    let ask = |statement: &str| {
-        workspace.write("ask.sql", statement);
-        let mut shell = flow("sql -f ask.sql -o csv");
-        assert_eq!(shell.exit_code(), Some(0));
-        (shell.stdout(), shell.stderr().contains(NOTICE))
-    };
-
-    // The stored view has an average of doubles too, but those are integers that are never retracted.
-    let means = format!(
-        "CREATE TABLE means AS SELECT k, avg(v) AS mean, rank() OVER (ORDER BY sum(v)) AS place
-        FROM {SALES} GROUP BY k"
-    );
-    run(&means, "job");
-    assert!(!ask("SELECT * FROM means").1);
-
-    // An overflow of this sum would have left no trace in the job's state.
-    let huge = format!("CREATE TABLE huge AS SELECT sum(v * 1e300::float8) > 0 AS b FROM {SALES}");
-    run(&huge, "job --reset");
-    assert_eq!(ask("SELECT * FROM huge"), ("b\ntrue\n".to_owned(), true));
-
-    // A total with a division is missing until a row reaches it.
-    let halves =
-        format!("CREATE TABLE halves AS SELECT count(*) / 2 AS n FROM {SALES} WHERE v = -7");
-    run(&halves, "job --reset");
-    assert_eq!(ask("SELECT * FROM halves"), ("n\n".to_owned(), true));
-    let sale = json!({"k": "a", "v": -7}).to_string();
-    broker.send(batches("sales", 0, [record(&sale)]));
-    run(&halves, "job");
-    assert_eq!(ask("SELECT * FROM halves"), ("n\n0\n".to_owned(), false));
-
-    // The job keeps its rules through an edit and a reset.
-    let totals = format!(
-        "CREATE TABLE totals AS SELECT sum(lowest) AS total
-        FROM (SELECT k, min(CAST(v AS DOUBLE)) AS lowest FROM {SALES} WHERE v > 0 GROUP BY k) AS prices"
-    );
-    run(&totals, "job --reset");
-    for price in [1_000_000_000_000_000_000_i64, 1] {
-        let sale = json!({"k": "c", "v": price}).to_string();
-        broker.send(batches("sales", 0, [record(&sale)]));
-        run(&totals, "job");
+fn a_job_of_0_5_0_whose_column_gets_another_type_keeps_its_rows_until_it_is_reset() {
+    if let Some(released) = std::env::var_os("FLOW_RELEASED_BIN") {
+        return EarlierView::record(Path::new(&released));
     }
-    let question = "SELECT total = 4 AS is_right FROM totals";
-    assert_eq!(ask(question), ("is_right\nfalse\n".to_owned(), true));
-    run(
-        "CREATE TABLE above AS SELECT max(total) AS total
-        FROM totals /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */",
-        "above",
+    let (view, script) = (
+        EarlierView::restored(),
+        EarlierView::script("means", "avg(v)"),
     );
-    assert!(ask("SELECT * FROM above").1);
-
-    ask("CREATE TABLE codes (c CHAR(6)); INSERT INTO codes VALUES ('paid')");
-    let paid = "CREATE TABLE paid AS SELECT count(*) AS n
-        FROM codes /*+ OPTIONS('scan.bounded.mode' = 'latest-offset') */ WHERE c = 'paid'";
-    run(paid, "job --reset");
-    assert!(ask("SELECT * FROM paid").1);
-
-    // DROP deletes only a job that is deployed.
-    for job in ["above", "job"] {
-        flow(&format!("delete {job} --yes")).succeeds();
+    view.sell("a", 2);
+    let mut refused = view.run(&script, "job");
+    assert_eq!(refused.exit_code(), Some(1));
+    for part in [
+        "column `mean`",
+        "--reset creates the table again",
+        "rules of release 0.5.0",
+    ] {
+        assert!(refused.stderr().contains(part), "{}", refused.stderr());
     }
-    ask("DROP TABLE above; DROP TABLE totals; DROP TABLE paid");
-    run(&totals, "job");
-    assert_eq!(ask(question), ("is_right\ntrue\n".to_owned(), false));
-    run(paid, "paid");
-    assert_eq!(ask("SELECT * FROM paid"), ("n\n1\n".to_owned(), false));
+    assert_eq!(view.first("means"), "1.0,1,true");
+    view.run(
+        &EarlierView::script("restored", "avg(v)"),
+        "restored --from-savepoint job/s",
+    )
+    .fails_with("does not have state");
+
+    view.run(&script, "job --reset").succeeds();
+    assert_eq!(view.first("means"), "1.5,2,false");
+}
+
+#[test]
+fn a_deployed_view_of_0_5_0_is_computed_again_by_its_worker() {
+    let view = EarlierView::restored();
+    view.sell("a", 2);
+    let worker = view.flow("worker");
+    wait_until("the worker is ready", || {
+        worker.stderr().contains("is ready")
+    });
+    let bundle = json!({"tables": manifest(&view.broker)["tables"]});
+    let text = EarlierView::script("means", "avg(v)");
+    let script = json!({"file": "job.sql", "text": text, "zone": "UTC", "bundle": bundle});
+    let deployment = json!({"script": script, "revision": 1, "is_paused": false}).to_string();
+    let deployment = NewRecord {
+        key: Some(b"job"),
+        ..record(&deployment)
+    };
+    view.broker.send(batches("_flow-jobs", 0, [deployment]));
+    wait_until("the view has today's result", || {
+        view.first("means") == "1.5,2,false"
+    });
+}
+
+#[test]
+fn a_job_of_0_5_0_is_rebuilt_in_its_topic_or_stops_if_its_input_has_expired() {
+    let script = EarlierView::script("means", "avg(CAST(v AS DOUBLE))");
+    let view = EarlierView::restored();
+    view.sell("a", 2);
+    view.run(&script, "job").succeeds();
+    assert_eq!(view.first("means"), "1.5,2,true");
+
+    let view = EarlierView::restored();
+    view.broker.admin("topic delete-records sales --all --yes");
+    view.sell("a", 2);
+    view.run(&script, "job")
+        .fails_with("--allow-inexact replays what there is");
+    assert_eq!(view.first("means"), "1.0,1,true");
+    view.run(&script, "job --allow-inexact").succeeds();
+    assert_eq!(view.ask("SELECT * FROM means"), "a,2.0,1");
+}
+
+#[test]
+fn a_view_of_0_5_0_whose_state_fits_continues_without_its_input() {
+    let view = EarlierView::empty();
+    let script = format!(
+        "CREATE TABLE totals AS SELECT k, count(*) AS n, sum(v) AS v FROM {} GROUP BY k",
+        EarlierView::SALES
+    );
+    view.broker.create("sales", 1);
+    view.sell("a", 1);
+    view.run(&script, "job").succeeds();
+
+    // That release has the same aggregate, but no state in the sink and another digest of the script.
+    let mut stored = manifest(&view.broker);
+    (stored["format"], stored["lineage"]["script"]) = (4.into(), 1.into());
+    for states in ["/states", "/lineage/states"] {
+        let states = stored.pointer_mut(states).unwrap().as_array_mut().unwrap();
+        states.retain(|it| it["name"] != "totals/Sink()");
+        assert_eq!(states.len(), 1);
+    }
+    let stored = stored.to_string();
+    let stored = NewRecord {
+        key: Some(b"manifest"),
+        ..record(&stored)
+    };
+    view.broker
+        .send(batches("_flow-job-changelog", 1, [stored]));
+
+    view.broker.admin("topic delete-records sales --all --yes");
+    view.sell("a", 2);
+    view.run(&script, "job").succeeds();
+    assert_eq!(view.ask("SELECT k, n, v::bigint FROM totals"), "a,2,3");
 }
 
 /// `options` are those that the stored job has on its source tables.

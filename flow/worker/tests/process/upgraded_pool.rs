@@ -1,5 +1,5 @@
 //! The tables, views and jobs of a pool of release 0.6.0 continue with exact results, and nothing is
-//! computed again.
+//! computed again, so their input may have expired.
 //!
 //! `job_format_5_pool.tar.gz` holds the broker's directory and the worker's state after the first
 //! step. With `FLOW_RELEASED_BIN` set to that release's worker and `THALWEG_BIN` to its broker, the
@@ -282,6 +282,7 @@ fn the_views_and_jobs_of_release_0_6_0_continue_with_and_without_local_state() {
     stored.iter_mut().for_each(|it| it["format"] = 5.into());
     pool.await_results(0);
 
+    pool.broker.admin("topic delete-records clicks --all --yes");
     let first = pool.worker("state");
     pool.take(1);
     pool.await_results(1);

@@ -21,14 +21,11 @@ const NUMBERS: &str = "a INT, b INT";
 struct Cluster {
     columns: String,
     options: String,
-    has_exact_rules: bool,
 }
 
 impl Catalog for Cluster {
     fn table(&self, _: Option<&str>, name: &str, _: Access) -> Result<Option<String>, LookupError> {
-        let Self {
-            columns, options, ..
-        } = self;
+        let Self { columns, options } = self;
         Ok(Some(match name {
             "events" => format!("CREATE TABLE events (id INT, {columns})"),
             _ => format!(
@@ -39,10 +36,6 @@ impl Catalog for Cluster {
 
     fn registry(&self) -> Result<Option<String>, String> {
         Ok(None)
-    }
-
-    fn has_exact_rules(&self) -> bool {
-        self.has_exact_rules
     }
 }
 
@@ -68,7 +61,6 @@ impl Cluster {
         Self {
             columns: columns.to_owned(),
             options: String::new(),
-            has_exact_rules: true,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Errors that are retracted, and exact numbers. The expected values are those of PostgreSQL 15.
 
 use flow_engine::InputState;
-use flow_model::{DataType, Row, SourceType, Value, exact};
+use flow_model::{DataType, SourceType, Value, exact};
 
 use super::{Cluster, NUMBERS, View};
 use crate::job::{Job, row};
@@ -287,11 +287,6 @@ fn nan_is_not_distinct_from_itself() {
         view.set("t", 1, &[nan(), y]);
         assert_eq!(view.commit(), expected);
     }
-
-    // A job of release 0.5.0 has counted such a row, and must be able to retract it.
-    let mut view = View::of_plan(earlier_plan("x DOUBLE, y DOUBLE", query));
-    view.set("t", 1, &[nan(), nan()]);
-    assert_eq!(view.commit(), "1");
 }
 
 #[test]
@@ -300,125 +295,6 @@ fn flinks_rounding_is_no_loss() {
     job.push("a", &[row(1, 1, 0)]);
     assert_eq!(job.finish().len(), 1);
     assert!(!job.engine.has_lost_digits());
-}
-
-#[test]
-fn a_job_of_an_earlier_release_keeps_its_types_and_states() {
-    let earlier = Cluster {
-        has_exact_rules: false,
-        ..Cluster::new("x DECIMAL(9, 2)")
-    };
-    let plan = earlier.plan("SELECT avg(x), sum(x) / 2 FROM t").unwrap();
-    assert!(
-        plan.sinks[0]
-            .table
-            .columns
-            .iter()
-            .all(|it| it.data_type == DataType::Double)
-    );
-    let names = Vec::from_iter(plan.states().into_iter().map(|it| it.name));
-    assert_eq!(names, ["v/Rank()", "v/Aggregate()", "v/OldRows(id)"]);
-}
-
-fn earlier_plan(columns: &str, query: &str) -> flow_plan::Plan {
-    let earlier = Cluster {
-        has_exact_rules: false,
-        ..Cluster::new(columns)
-    };
-    earlier.plan(query).expect(query)
-}
-
-#[test]
-fn a_sum_that_overflows_stops_a_job_of_an_earlier_release_unless_it_has_flinks_rules() {
-    const QUERY: &str = "SELECT id, sum(x) AS s FROM events GROUP BY id";
-    let large = 10_i128.pow(37);
-    for (column, term, overflows) in [
-        ("x DECIMAL(38, 0)", Value::Decimal(6 * large), true),
-        ("x DECIMAL(38, 0)", Value::Decimal(4 * large), false),
-        ("x DOUBLE", Value::Double(f64::MAX), true),
-        ("x DOUBLE", Value::Double(f64::INFINITY), false),
-    ] {
-        let fails = |mut job: Job| {
-            let rows = vec![Row::insert(vec![Value::Int(1), term.clone()]); 2];
-            job.engine.push(0, "0", rows, 0).is_err() || job.engine.finish_epoch(0).is_err()
-        };
-        let earlier = Job::of_plan(earlier_plan(column, QUERY));
-        assert_eq!(fails(earlier), overflows, "{term:?}");
-        let declared = format!("CREATE TABLE events (id INT, {column}); {QUERY}");
-        assert!(!fails(Job::of_script(&declared)), "{term:?}");
-    }
-}
-
-#[test]
-fn a_sum_that_overflows_between_the_parts_of_a_window_works_once_its_terms_are_divided() {
-    const COLUMNS: &str = "x DOUBLE, ts TIMESTAMP(3), WATERMARK FOR ts AS ts - INTERVAL '1' MINUTE";
-    let event = |ms| {
-        let time = row(0, 0, ms).values[2].clone();
-        Row::insert(vec![Value::Int(1), Value::Double(1e308), time])
-    };
-    for window in [
-        "HOP(TABLE events, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '4' SECOND)",
-        "CUMULATE(TABLE events, DESCRIPTOR(ts), INTERVAL '1' SECOND, INTERVAL '4' SECOND)",
-    ] {
-        let start = |term: &str| {
-            let query = format!(
-                "SELECT sum({term}) AS s FROM TABLE({window}) GROUP BY window_start, window_end"
-            );
-            let mut job = Job::of_plan(earlier_plan(COLUMNS, &query));
-            job.push("events", &[event(0), event(3000)]);
-            job
-        };
-        let mut job = start("x");
-        job.engine.finish_source(0);
-        let error = job.engine.finish_epoch(0).expect_err(window).to_string();
-        assert!(error.contains("divide its terms by a constant"), "{error}");
-        let sums = start("x / 1e308").finish();
-        assert!(sums.iter().any(|it| it.contains("[2.0]")), "{sums:?}");
-    }
-}
-
-#[test]
-fn a_job_of_an_earlier_release_lacks_a_total_until_a_row_passes_its_filter() {
-    for (query, is_late) in [
-        ("SELECT count(*) / 2 AS n FROM events WHERE a > 0", true),
-        (
-            "SELECT a, count(*) AS n FROM events WHERE a > 0 GROUP BY ROLLUP (a)",
-            true,
-        ),
-        ("SELECT count(*) AS n FROM events WHERE a > 0", false),
-        (
-            "SELECT a, count(*) AS n FROM events WHERE a > 0 GROUP BY a",
-            false,
-        ),
-    ] {
-        let mut job = Job::of_plan(earlier_plan(NUMBERS, query));
-        for (a, is_missing) in [(0, is_late), (1, false)] {
-            job.push("events", &[Row::insert(vec![Value::Int(a); 3])]);
-            job.end_epoch();
-            assert_eq!(job.engine.may_lack_total(), is_missing, "{query}");
-            job.restart(1);
-            assert_eq!(job.engine.may_lack_total(), is_missing, "{query}");
-        }
-    }
-}
-
-#[test]
-fn a_job_of_an_earlier_release_publishes_its_padded_columns_with_the_same_state() {
-    let [before, after] = ["", ", 'source-type.x' = 'char(6)'"].map(|options| {
-        let earlier = Cluster {
-            has_exact_rules: false,
-            options: options.to_owned(),
-            ..Cluster::new("x STRING")
-        };
-        earlier
-            .plan("SELECT x AS code, max(upper(x)) FROM t GROUP BY x")
-            .unwrap()
-    });
-    assert_eq!(before.states(), after.states());
-    assert_eq!(
-        after.source_types("v"),
-        [("code".to_owned(), "char(6)".to_owned())]
-    );
 }
 
 #[test]

@@ -106,22 +106,16 @@ impl Change {
         }
 
         // Nothing is deleted unless all of it may be.
-        let mut views = deployed.views_of(topic, cluster);
-        if !dropped.cascades {
-            views.retain(|it| it.0.is_none());
-            let mut direct = deployed.plain_views_of(name).peekable();
-            if direct.peek().is_none() {
-                views.clear();
-            } else if let Some(view) = direct
-                .chain(views.iter().map(|it| &it.1))
-                .find(|it| !dropped.own_views.contains(it))
-            {
+        let views = match (dropped.cascades, deployed.plain_views_of(name).next()) {
+            (true, _) => deployed.views_of(topic, cluster),
+            (false, None) => Vec::new(),
+            (false, Some(view)) => {
                 return Err(format!(
                     "view `{view}` reads `{name}`; drop it first, as CASCADE does"
                 )
                 .into());
             }
-        }
+        };
         for (job, topic) in &views {
             let needs = Needs::of("DropTable", job.as_ref().unwrap_or(topic))
                 .topic(&[Operation::Delete], topic);

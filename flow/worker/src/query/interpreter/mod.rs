@@ -4,7 +4,7 @@
 mod load;
 mod views;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use flow_model::{Value, Zone};
 use flow_plan::{Plan, Position};
@@ -131,8 +131,6 @@ pub(super) struct Interpreter {
     /// What a user of the console may read.
     pub(super) rights: Option<Arc<Rights>>,
     session: SessionThread,
-    /// The name and the statement of each view that this shell or console has stored.
-    stored_views: Mutex<Vec<(String, String)>>,
 }
 
 impl Interpreter {
@@ -141,7 +139,6 @@ impl Interpreter {
             client,
             rights,
             session: SessionThread::default(),
-            stored_views: Mutex::default(),
         }
     }
 
@@ -172,30 +169,20 @@ impl Interpreter {
         let step = self.session.with(&self.client, move |it| {
             plan(it, &text, &all[index + 1..], origin)
         });
-        let reply = match step.await? {
-            Ok(step) => {
-                self.perform(step, &sql, &script[index + 1..], entrance)
-                    .await
-            }
-            Err(failure) => Err(failure),
-        };
-        if let Err(failure) = &reply
-            && let Some(plan) = self.query_with_declared_views(&sql, failure).await
-        {
-            return self.stream(*plan, entrance).await.map(Reply::Result);
-        }
-        reply
+        self.perform(step.await??, &sql, entrance).await
     }
 
     async fn perform(
         &self,
         step: Step,
         sql: &str,
-        later: &[(Position, String)],
         entrance: &mut impl Entrance,
     ) -> Result<Reply, Failure> {
         let outcome = match step {
-            Step::Change(command) => return self.change(command, sql, later, entrance).await,
+            Step::Change(Command::CreateView(view)) => {
+                return self.create_view(view, sql, entrance).await;
+            }
+            Step::Change(command) => return self.apply(command, entrance).await,
             Step::ShowView(name) => Outcome::Definition(self.definition(&name).await?),
             Step::Other(outcome) => outcome,
         };

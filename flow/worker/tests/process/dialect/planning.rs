@@ -69,10 +69,6 @@ impl Catalog for Cluster {
         Ok(None)
     }
 
-    fn has_exact_rules(&self) -> bool {
-        true
-    }
-
     fn dialect(&self) -> Option<&'static dyn Dialect> {
         Some(&Postgres)
     }
@@ -267,7 +263,6 @@ fn a_damaged_change_or_stored_type_is_parsed_or_refused() {
             }
             let _ = (
                 flow_sql::Length::parse(&text),
-                flow_sql::created_view(&text),
                 flow_sql::stays_in_cluster(&text),
                 session.shown_view(&text),
             );

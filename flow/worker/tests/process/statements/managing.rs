@@ -378,44 +378,19 @@ fn tables_and_plain_views_have_the_values_of_postgresql_or_refuse() {
 }
 
 #[test]
-fn a_script_for_views_that_last_a_session_runs_again_and_after_an_edit() {
+fn a_view_that_cannot_be_stored_is_refused_and_works_as_a_temporary_one() {
     let cluster = Cluster::start("");
-    let run = |script: &str| {
-        cluster
-            .shell(script)
-            .succeeds()
-            .lines()
-            .last()
-            .unwrap()
-            .to_owned()
-    };
-    let fresh = "DROP TABLE IF EXISTS t; CREATE TABLE t (n INT); INSERT INTO t VALUES (1); CREATE VIEW v AS SELECT n FROM t; SELECT * FROM v";
-    let with_job = "CREATE VIEW v AS SELECT n FROM t; CREATE OR REPLACE TABLE j AS SELECT sum(n) AS n FROM v; DROP VIEW v; SELECT * FROM j";
-    for (script, value) in [
-        (fresh, "1"),
-        (fresh, "1"),
-        (with_job, "1"),
-        (with_job, "1"),
-        (
-            "CREATE VIEW v AS SELECT n + 1 AS n FROM t; SELECT * FROM v",
-            "2",
-        ),
-        (
-            "CREATE OR REPLACE VIEW v AS SELECT n + 2 AS n FROM t; SELECT * FROM v",
-            "3",
-        ),
-        (
-            "CREATE VIEW j AS SELECT n + 3 AS n FROM t; SELECT * FROM j",
-            "4",
-        ),
-        (
-            "CREATE VIEW `a b` AS SELECT n + 4 AS n FROM t; SELECT * FROM `a b`",
-            "5",
-        ),
-        ("SELECT * FROM v", "1"),
-    ] {
-        assert_eq!(run(script), value, "{script}");
-    }
+    let tables =
+        "CREATE TABLE t (n INT); INSERT INTO t VALUES (1); CREATE VIEW v AS SELECT n FROM t";
+    cluster.shell(tables).succeeds();
+    let script = "CREATE VIEW v AS SELECT n + 1 AS n FROM t; SELECT * FROM v";
+    cluster.shell(script).fails_with("CREATE TEMPORARY VIEW");
+    let temporary = cluster.shell(&script.replace("VIEW", "TEMPORARY VIEW"));
+    assert_eq!(temporary.succeeds().lines().last(), Some("2"));
+    cluster
+        .shell("DROP TABLE t")
+        .fails_with("view `v` reads `t`");
+    assert_eq!(cluster.psql("SELECT * FROM v").succeeds(), "1\n");
 }
 
 #[test]

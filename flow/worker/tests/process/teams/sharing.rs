@@ -101,12 +101,11 @@ fn read_on_its_topic_is_enough_for_a_table() {
         cluster.shell(
             GUEST,
             "hr",
-            "CREATE VIEW own AS SELECT n FROM hr_v; SELECT * FROM own"
+            "CREATE TEMPORARY VIEW own AS SELECT n FROM hr_v; SELECT * FROM own"
         ),
         "n\n2\n"
     );
-    let same_name =
-        "DROP VIEW IF EXISTS hr_v; CREATE VIEW hr_v AS SELECT k FROM hr_t; SELECT * FROM hr_v";
+    let same_name = "CREATE TEMPORARY VIEW hr_v AS SELECT k FROM hr_t; SELECT * FROM hr_v";
     assert_eq!(cluster.shell(GUEST, "hr", same_name), "k\n1\n");
 }
 
