@@ -23,6 +23,10 @@ pub const INPUTS: &str = "inputs";
 /// The entry that the brokers add for a single topic if it is compacted. Its readers need that to
 /// know its rows, and may lack the right to describe its configs.
 pub const COMPACTED: &str = "compacted";
+/// In CreateTopics, the config with the [`STATE`] that the topic has from its beginning.
+pub const FIRST_STATE: &str = "table.state";
+/// In CreateTopics, the config with the id of a topic of the same name, which is deleted in the same step.
+pub const REPLACES: &str = "table.replaces";
 /// Every version of the protocol can encode a string of this length.
 pub const VALUE_BYTES_MAX: usize = 32_000;
 

@@ -1,13 +1,17 @@
 //! Topic configs that name another resource, on every path that sets them.
 
+use thalweg_client::tables::{FIRST_STATE, REPLACES, RESOURCE_TYPE};
 use thalweg_metadata::config::topic_keys;
-use thalweg_model::acl::Operation::{self, All, AlterConfigs, Create, Describe, Read, Write};
+use thalweg_model::acl::Operation::{
+    self, All, AlterConfigs, Create, Delete, Describe, Read, Write,
+};
 use thalweg_model::acl::ResourceType;
 use thalweg_model::{ErrorCode, METRICS_TOPIC};
 use thalweg_wire::messages::create_acls_request::AclCreation;
+use thalweg_wire::messages::describe_configs_request::DescribeConfigsResource;
 use thalweg_wire::messages::{
-    AlterConfigsRequest, CreateAclsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest,
-    StreamsGroupHeartbeatRequest, alter_configs_request as legacy,
+    AlterConfigsRequest, CreateAclsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
+    IncrementalAlterConfigsRequest, StreamsGroupHeartbeatRequest, alter_configs_request as legacy,
     incremental_alter_configs_request as incremental, streams_group_heartbeat_request as streams,
 };
 
@@ -127,6 +131,53 @@ fn config_naming_a_topic_needs_permission_even_if_it_is_missing() {
         let created = node.call("alice", &create_request("new", &[(key, "secret")]), 7);
         assert_eq!(created.topics[0].error_code, 0, "{created:?}");
     }
+}
+
+#[test]
+fn a_topic_is_replaced_with_its_state_in_one_step_or_stays() {
+    let node = SecuredBroker::start(&[]);
+    let create = |user, configs: &[(&str, &str)]| {
+        let mut response = node.call(user, &create_request("t", configs), 7);
+        let result = response.topics.remove(0);
+        (result.error_code, result.topic_id.to_string())
+    };
+    let state = || {
+        let request = DescribeConfigsRequest {
+            resources: vec![DescribeConfigsResource {
+                resource_type: RESOURCE_TYPE,
+                resource_name: "t".into(),
+                configuration_keys: None,
+            }],
+            ..Default::default()
+        };
+        let mut entries = node.call("admin", &request, 4).results.remove(0).configs;
+        assert_eq!(entries.len(), 1, "{entries:?}");
+        entries.remove(0).value.unwrap().to_string()
+    };
+    let (_, first) = create("admin", &[(FIRST_STATE, "old")]);
+    let replacement = [(REPLACES, &*first), (FIRST_STATE, "new")];
+
+    for only in [Delete, Write] {
+        node.grant("alice", &[topic(Create, "t"), topic(only, "t")]);
+        assert_eq!(create("alice", &replacement).0, DENIED);
+    }
+    node.grant("alice", &[Create, Delete, Write].map(|it| topic(it, "t")));
+    let invalid = [replacement[0], ("retention.ms", "soon")];
+    assert_eq!(create("alice", &invalid).0, ErrorCode::InvalidConfig.code());
+    let mut trial = create_request("t", &replacement);
+    trial.validate_only = true;
+    assert_eq!(node.call("alice", &trial, 7).topics[0].error_code, 0);
+    assert_eq!(state(), "old");
+
+    let (code, second) = create("alice", &replacement);
+    assert_eq!((code, state()), (0, "new".to_owned()));
+    let repeated = create("alice", &replacement).0;
+    assert_eq!(repeated, ErrorCode::TopicAlreadyExists.code());
+
+    node.create("view", &[(SOURCE, "t")]);
+    let with_view = create("alice", &[(REPLACES, &second)]).0;
+    assert_eq!(with_view, ErrorCode::InvalidRequest.code());
+    assert_eq!(state(), "new");
 }
 
 #[test]

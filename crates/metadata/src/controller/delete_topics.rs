@@ -93,6 +93,39 @@ impl Controller<'_> {
         }
     }
 
+    /// Decides a `command` as if a topic were gone, and deletes that topic in the same step. If the
+    /// command changes nothing, the topic stays.
+    ///
+    /// # Errors
+    /// The topic cannot be deleted.
+    ///
+    /// # Panics
+    /// The image contradicts itself.
+    pub fn after_deleting<R>(
+        &self,
+        id: Uuid,
+        command: impl FnOnce(&Controller<'_>) -> Outcome<R>,
+    ) -> Result<Outcome<R>, Refusal> {
+        let target = TopicTarget {
+            name: None,
+            id: Some(id),
+        };
+        let deletion = self.delete_topics(&[target]);
+        if let Some(refusal) = deletion.reply.into_iter().find_map(|it| it.refusal) {
+            return Err(refusal);
+        }
+        let applied = self.image.apply(&deletion.records);
+        let (image, _) = applied.expect("the image has the topic");
+        let mut outcome = command(&Controller {
+            image: &image,
+            ..*self
+        });
+        if !outcome.records.is_empty() {
+            outcome.records.splice(..0, deletion.records);
+        }
+        Ok(outcome)
+    }
+
     fn find(&self, target: &TopicTarget) -> Result<&Arc<TopicImage>, Refusal> {
         match (&target.name, target.id) {
             (Some(name), None) => self.image.topic(name).ok_or_else(|| {

@@ -3,7 +3,7 @@
 //! Versions: 2-7
 //! Behaviour: each topic succeeds or fails independently. Responds once every new partition is
 //! available, so that the client's next request finds it. `validate_only` gives the same response
-//! without creating anything.
+//! without creating anything. A request for one topic may give it a [`Beginning`].
 //! - 5: the new topic's partition count, replication factor and configs.
 //! - 6: a topic over the controller mutation quota is rejected.
 //! - 7: the topic id.
@@ -24,6 +24,7 @@ use thalweg_wire::messages::create_topics_response::{CreatableTopicConfigs, Crea
 use thalweg_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use thalweg_wire::{ApiKey, Str};
 
+use super::tables::Beginning;
 use super::view_owners;
 use crate::errors;
 use crate::kafka::api::Api;
@@ -53,15 +54,19 @@ fn handle(call: Call) -> Reply {
 async fn serve(request: CreateTopicsRequest, caller: Caller) -> CreateTopicsResponse {
     let mut refused = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
-    for topic in request.topics.iter().map(new_topic) {
+    let mut beginning = None;
+    for mut topic in request.topics.iter().map(new_topic) {
+        let mut checked = Ok(());
+        if request.topics.len() == 1 {
+            checked = Beginning::take(&mut topic, &caller).map(|it| beginning = it);
+        }
         let configs = topic.configs.iter();
         let configs = configs.filter_map(|(key, value)| Some((key.as_str(), value.as_deref()?)));
-        match caller
-            .kafka
-            .transforms
-            .check_steps(&topic.name, configs.collect())
-            .await
-        {
+        if checked.is_ok() {
+            let transforms = &caller.kafka.transforms;
+            checked = transforms.check_steps(&topic.name, configs.collect()).await;
+        }
+        match checked {
             Ok(()) => topics.push(topic),
             Err(refusal) => refused.push(result(TopicReply {
                 name: topic.name,
@@ -90,7 +95,8 @@ async fn serve(request: CreateTopicsRequest, caller: Caller) -> CreateTopicsResp
     let slices = command
         .into_slices(default_partitions, TOPICS_PER_STEP)
         .into_iter();
-    let results = join_all(slices.map(|slice| create(&caller, slice, &quota))).await;
+    let results =
+        join_all(slices.map(|slice| create(&caller, slice, beginning.as_ref(), &quota))).await;
     CreateTopicsResponse {
         topics: results.into_iter().flatten().chain(refused).collect(),
         throttle_time_ms: quota.into_inner().finish(),
@@ -100,16 +106,28 @@ async fn serve(request: CreateTopicsRequest, caller: Caller) -> CreateTopicsResp
 async fn create(
     caller: &Caller,
     command: CreateTopics,
+    beginning: Option<&Beginning>,
     quota: &RefCell<MutationQuota<'_>>,
 ) -> Vec<CreatableTopicResult> {
-    let decide = |controller: &Controller<'_>| {
+    let create = |controller: &Controller<'_>| {
         let mut outcome = within_quota(controller, &command, &mut quota.borrow_mut());
         view_owners::add_to_new_views(caller, &mut outcome.records);
         outcome
     };
+    let decide = |controller: &Controller<'_>| {
+        let outcome = match beginning {
+            Some(beginning) => beginning.around(controller, create),
+            None => Ok(create(controller)),
+        };
+        let (records, reply) = match outcome {
+            Ok(Outcome { records, reply }) => (records, Ok(reply)),
+            Err(refusal) => (Vec::new(), Err(refusal)),
+        };
+        Outcome { records, reply }
+    };
     let replies = caller.kafka.cluster.command(decide).await;
     pause().await;
-    match replies.map_err(|error| error.refusal()) {
+    match replies.unwrap_or_else(|error| Err(error.refusal())) {
         Ok(replies) => replies.into_iter().map(result).collect(),
         Err(refusal) => {
             let names = command.topics.into_iter().map(|topic| topic.name);

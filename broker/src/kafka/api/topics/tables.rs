@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use thalweg_client::tables::{COMPACTED, VALUE_BYTES_MAX};
+use thalweg_client::tables::{COMPACTED, FIRST_STATE, REPLACES, VALUE_BYTES_MAX};
+use thalweg_metadata::Controller;
 use thalweg_metadata::config::ConfigLayers;
 use thalweg_metadata::config::ConfigResource;
-use thalweg_metadata::controller::{Outcome, Refusal};
+use thalweg_metadata::controller::{NewTopic, Outcome, Refusal};
 use thalweg_metadata::image::MetadataImage;
 use thalweg_metadata::record::TableEntry::{self, Definition, Inputs, State};
 use thalweg_metadata::record::{MetadataRecord, TableEntrySet};
@@ -140,6 +141,75 @@ fn is_compacted(image: &MetadataImage, name: &str, caller: &Caller) -> bool {
     source
         .or(topic)
         .is_some_and(|it| layers.topic_config(&it.name).cleanup.compact)
+}
+
+/// How the topic of a table begins. Between two separate requests, a query would find no table or an
+/// empty one, and any consumer could create the topic with the default settings.
+pub(super) struct Beginning {
+    name: String,
+    /// The id of the topic whose place it takes.
+    replaces: Option<String>,
+    state: Option<String>,
+}
+
+impl Beginning {
+    /// Removes the configs that describe it from a new topic, if that has any.
+    pub(super) fn take(topic: &mut NewTopic, caller: &Caller) -> Result<Option<Self>, Refusal> {
+        let mut take = |key: &str| {
+            let found = topic.configs.extract_if(.., |(name, _)| name == key);
+            found.last().and_then(|(_, value)| value)
+        };
+        let (replaces, state) = (take(REPLACES), take(FIRST_STATE));
+        if replaces.is_none() && state.is_none() {
+            return Ok(None);
+        }
+        let (name, rights) = (topic.name.clone(), caller.rights());
+        let lacks = |operation| !allows(rights.as_ref(), operation, &name);
+        if (replaces.is_some() && lacks(Operation::Delete))
+            || (state.is_some() && lacks(Operation::Write))
+        {
+            return Err(Refusal::from_code(ErrorCode::TopicAuthorizationFailed));
+        }
+        if state.as_ref().is_some_and(|it| it.len() > VALUE_BYTES_MAX) {
+            let text = "The state is too large.";
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        }
+        Ok(Some(Self {
+            name,
+            replaces,
+            state,
+        }))
+    }
+
+    /// Adds it to the command that creates the topic. If another topic has the name, that command
+    /// finds it, so a repeated request deletes nothing.
+    pub(super) fn around<R>(
+        &self,
+        controller: &Controller<'_>,
+        create: impl FnOnce(&Controller<'_>) -> Outcome<R>,
+    ) -> Result<Outcome<R>, Refusal> {
+        let present = controller.image().topic(&self.name).map(|it| it.id);
+        let mut outcome = match present.filter(|id| self.replaces == Some(id.to_string())) {
+            Some(id) => controller.after_deleting(id, create)?,
+            None => create(controller),
+        };
+        let created = outcome.records.iter().find_map(|record| {
+            let MetadataRecord::TopicCreated(topic) = record else {
+                return None;
+            };
+            Some(topic.id)
+        });
+        if let Some((topic, state)) = created.zip(self.state.as_deref()) {
+            outcome
+                .records
+                .push(MetadataRecord::TableEntrySet(TableEntrySet {
+                    topic,
+                    entry: State,
+                    value: state.into(),
+                }));
+        }
+        Ok(outcome)
+    }
 }
 
 /// Sets the entries of each resource.
