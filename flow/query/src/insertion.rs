@@ -33,6 +33,8 @@ enum Action {
 pub struct Insertion {
     schema: String,
     table: String,
+    /// The name of the table in the clause, in SQL.
+    alias: String,
     fields: Vec<Field>,
     key: Vec<usize>,
     action: Action,
@@ -57,6 +59,7 @@ impl Insertion {
         let (schema, table) = (schema.to_owned(), table.to_owned());
         let mut insertion = Self {
             schema,
+            alias: quoted(&table),
             table,
             fields,
             key,
@@ -66,6 +69,13 @@ impl Insertion {
             insertion.action = insertion.action_of(clause)?;
         }
         Ok(insertion)
+    }
+
+    /// Lets the clause call the table by another name, which is in SQL.
+    #[must_use]
+    pub fn with_alias(mut self, alias: Option<&str>) -> Self {
+        self.alias = alias.map_or(self.alias, str::to_owned);
+        self
     }
 
     fn action_of(&self, clause: &str) -> Result<Action> {
@@ -170,11 +180,12 @@ impl Insertion {
     }
 
     fn target(&self) -> String {
-        format!("{}.{} AS {1}", quoted(&self.schema), quoted(&self.table))
+        let (schema, table) = (quoted(&self.schema), quoted(&self.table));
+        format!("{schema}.{table} AS {}", self.alias)
     }
 
     fn column(&self, at: usize) -> String {
-        format!("{}.{}", quoted(&self.table), quoted(&self.fields[at].name))
+        format!("{}.{}", self.alias, quoted(&self.fields[at].name))
     }
 
     /// Returns a condition that holds for the keys of these rows, and with which a scan can skip others.

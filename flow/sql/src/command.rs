@@ -116,6 +116,8 @@ pub struct NewRows {
     pub is_declared: bool,
     /// The text of its clause `ON CONFLICT`.
     pub on_conflict: Option<String>,
+    /// The name by which that clause calls the table, as it was written.
+    pub alias: Option<String>,
     /// The session's time zone.
     pub zone: Zone,
 }
@@ -201,6 +203,19 @@ impl Session<'_> {
             .any(|verb| parser.is(verb))
         {
             return Ok(None);
+        }
+        if let Some([clause, alias]) = parser.insert_alias() {
+            // Blanks keep the positions of errors.
+            let lines = Lines::new(text);
+            let (head, tail) = (lines.rest(clause.start), lines.rest(clause.end));
+            let blanks = lines.text(clause).replace(|it| it != '\n', " ");
+            let plain = [&text[..text.len() - head.len()], &blanks, tail].concat();
+            if let Some(Command::Insert(mut rows)) = self.command(&plain, later)?
+                && !rows.is_declared
+            {
+                rows.alias = Some(lines.text(alias).to_owned());
+                return Ok(Some(Command::Insert(rows)));
+            }
         }
         if let Some(start) = parser.conflict_clause() {
             // The engine for queries evaluates the clause, as it does an UPDATE.
@@ -339,6 +354,7 @@ impl Session<'_> {
                     count: rows.len(),
                     is_declared,
                     on_conflict: None,
+                    alias: None,
                     zone: self.planner.chosen_zone().unwrap_or(Zone::UTC),
                 }))
             }

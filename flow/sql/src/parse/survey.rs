@@ -76,6 +76,17 @@ impl Parser {
         found.first().copied()
     }
 
+    /// The ranges of `AS x` and of `x` in `INSERT INTO t AS x`.
+    pub(crate) fn insert_alias(&self) -> Option<[Range<Position>; 2]> {
+        let mut parser = self.lenient();
+        parser.eat_any(&["INSERT INTO"])?;
+        parser.table_name().ok()?;
+        let start = parser.position();
+        parser.eat_any(&["AS"])?;
+        let (name, end) = (parser.name().ok()?.position, parser.position());
+        Some([start..end, name..end])
+    }
+
     /// The names that stand where tables do.
     pub(crate) fn table_names(&mut self) -> Vec<Name> {
         self.survey(|parser| {

@@ -125,7 +125,7 @@ impl Change {
             Some(own) if !table.primary_key.is_empty() => {
                 let proposed = self.compute_values(plan, earlier).await?;
                 return self
-                    .insert_keyed(&proposed, (&own.job, &own.name), on_conflict, rows.zone)
+                    .insert_keyed(&proposed, (&own.job, &own.name), rows)
                     .await;
             }
             None if is_table => return Err(dropped(&table.name).into()),

@@ -2,10 +2,10 @@
 
 use std::collections::HashSet;
 
-use flow_model::{Value, Zone, codec};
+use flow_model::{Value, codec};
 use flow_plan::Column;
 use flow_query::Insertion;
-use flow_sql::Length;
+use flow_sql::{Length, NewRows};
 use futures::TryStreamExt;
 use thalweg_model::acl::Operation;
 
@@ -19,16 +19,12 @@ impl Change {
         &self,
         proposed: &Proposed,
         table: (&str, &str),
-        on_conflict: Option<&str>,
-        zone: Zone,
+        statement: &NewRows,
     ) -> Result<String, Failure> {
         let name = table.1;
         self.require(Needs::of("Insert", name).topic(&[Operation::Read, Operation::Write], name))
             .await?;
-        let attempt = async || {
-            self.inserted_records(proposed, table, on_conflict, zone)
-                .await
-        };
+        let attempt = async || self.inserted_records(proposed, table, statement).await;
         let count = self.write_in_turn(name, attempt).await?;
         Ok(format!("INSERT 0 {count}"))
     }
@@ -38,8 +34,7 @@ impl Change {
         &self,
         proposed: &Proposed,
         (schema, name): (&str, &str),
-        on_conflict: Option<&str>,
-        zone: Zone,
+        statement: &NewRows,
     ) -> Result<(usize, Batches), Failure> {
         let (table, source_types) = self.keyed_table("INSERT", schema, name).await?;
         self.shared.cached.expire();
@@ -48,10 +43,11 @@ impl Change {
             (schema, name),
             fields.clone(),
             table.primary_key.clone(),
-            on_conflict,
-        )?;
+            statement.on_conflict.as_deref(),
+        )?
+        .with_alias(statement.alias.as_deref());
 
-        let rows = proposed.rows_for(&table)?;
+        let (rows, zone) = (proposed.rows_for(&table)?, statement.zone);
         let lengths = Vec::from_iter(
             fields
                 .iter()

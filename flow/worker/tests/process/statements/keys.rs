@@ -34,6 +34,9 @@ fn duplicate_keys_and_on_conflict_act_as_in_postgresql() {
         INSERT INTO t VALUES (1, 0, 'a'), (-2, 99, 'b\\'), (5, NULL, NULL) ON CONFLICT ON CONSTRAINT t_pkey DO UPDATE SET note = excluded.note WHERE excluded.n > t.n OR t.id = 6
         INSERT INTO t (id) VALUES (7), (7) ON CONFLICT (id) DO UPDATE SET n = 0
         INSERT INTO t (id) VALUES (1) ON CONFLICT (n) DO NOTHING
+        INSERT INTO t AS Old (id, n) VALUES (1, 3), (8, 80) ON CONFLICT (id) DO UPDATE SET n = old.n * excluded.n WHERE OLD.n > 0
+        INSERT INTO public.t AS \"T 2\" VALUES (8, 1, 'c') ON CONFLICT (id) DO UPDATE SET n = \"T 2\".n + 1
+        INSERT INTO t AS x VALUES (8, 1, 'c')
         DELETE FROM t WHERE id = 5
         INSERT INTO t (id) VALUES (5)
         SELECT * FROM t ORDER BY id
