@@ -107,12 +107,21 @@ impl<'a> TopicSink<'a> {
         self.target.writer.as_mut()
     }
 
-    /// Whether the next commit replaces the rows of an earlier topic of the same name.
+    /// Whether the next commit replaces all rows, such as those of an earlier topic of the same name.
     pub(crate) fn replaces_rows(&self) -> bool {
         self.target
             .writer
             .as_ref()
             .is_some_and(TableWriter::is_truncated)
+    }
+
+    /// Makes room for more rows in the same commit. Returns false for change events, which can need
+    /// their staged rows.
+    pub(crate) fn spill(&mut self) -> Result<bool> {
+        match (&self.stored, &mut self.target.writer) {
+            (Some(_), Some(writer)) => writer.spill().map(|_| true),
+            _ => Ok(false),
+        }
     }
 
     /// Gives the table the types that its view has now, unless Iceberg can widen it to those. `is_whole`

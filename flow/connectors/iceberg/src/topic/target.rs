@@ -14,7 +14,7 @@ use super::json::{read_column, read_row};
 use super::plan::Plan;
 use super::replacement::{replace_columns, replace_earlier_rows};
 use crate::catalog::Catalog;
-use crate::commit::{Offsets, has_other_writers};
+use crate::commit::has_other_writers;
 use crate::schema::{columns_of, evolve, list_of, new_schema, optional, struct_of};
 use crate::write::{Arrival, Settings, TableWriter, common_decimal, creation, rescale};
 
@@ -99,7 +99,8 @@ impl Target {
     }
 
     /// Rewrites the table if a column cannot be widened to its stored type: from its own rows for a decimal
-    /// with more places, and otherwise from the topic, which must be whole. The connector then starts again.
+    /// with more places, after which the connector starts again. Otherwise the topic must be whole, and the
+    /// next commit replaces the column and all rows.
     pub(super) async fn follow_types(&mut self, is_whole: bool) -> Result<()> {
         let Some((writer, fields)) = self
             .writer
@@ -134,18 +135,11 @@ impl Target {
             )
             .into());
         }
-        let cause = format!(
-            "table {ident} is written again to make column `{name}` a {}",
-            new.field_type
-        );
         let writer = self.writer.as_mut().expect("it has a commit");
-        // The rows go first, so that a crash leaves none without its value.
-        writer.set_key(&[])?;
-        writer.truncate();
-        writer.commit(Offsets::new()).await?;
         replace_columns(writer, fields, ORIGIN)?;
-        writer.commit(Offsets::new()).await?;
-        Err(Error::Unavailable(cause))
+        writer.set_key(&self.settings.key)?;
+        writer.truncate();
+        Ok(())
     }
 
     /// Whether the key is that of a table with a stored definition.

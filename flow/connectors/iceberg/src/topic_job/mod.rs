@@ -17,7 +17,7 @@ use flow_connector_api::table_job::{Interruption, TICK, TableJob, Transforms};
 use flow_connector_api::table_sink::{RecordFormat, TableSink};
 use flow_connector_api::{Context, Error, Record};
 use flow_kafka::client::{
-    Polled, ReaderOptions, TOPIC_ID, TopicReader, epoch_position, list_offsets,
+    Polled, ReaderOptions, TOPIC_ID, TopicReader, epoch_position, has_reached, list_offsets,
 };
 use flow_kafka::reconcile::{Run, SUSPECTED_LOSS};
 use serde::{Deserialize, Serialize};
@@ -76,6 +76,9 @@ struct Drain<'a, 'b> {
     committed: Offsets,
     staged: Offsets,
     staged_rows: u64,
+    /// If the next commit replaces all rows, it waits for the records before these offsets. Until then,
+    /// the table's readers get the old rows.
+    refill_ends: Option<Offsets>,
     epochs: BTreeMap<i32, LeaderEpochs>,
     /// The bad records behind the committed offsets. Whether a record fits can depend on the order
     /// in which partitions are read, so a second reading must not judge them again.
@@ -134,19 +137,13 @@ pub async fn write_topic(
         .chain(reader.starts.values())
         .all(|it| *it == 0);
     Box::pin(sink.follow_types(is_whole)).await?;
-    // Without a record, no commit would ever remove the rows of an earlier topic.
-    if sink.replaces_rows()
-        && list_offsets(&client, &context.topic, &reader.starts, OffsetAt::Latest).await?
-            == reader.starts
-        && let Some(writer) = sink.writer()
-    {
-        Box::pin(writer.commit(reader.starts.clone())).await?;
-    }
+    let refill_ends = Box::pin(begin_refill(runtime, &mut sink, &reader.starts)).await?;
     let stored = sink
         .writer()
+        .filter(|_| refill_ends.is_none())
         .map(|writer| writer.offsets().clone())
         .unwrap_or_default();
-    let of_others = match stored.is_empty() {
+    let of_others = match stored.is_empty() && refill_ends.is_none() {
         true => offsets_of_other_jobs(runtime, section, &mut sink, &reader.starts)?,
         false => Offsets::new(),
     };
@@ -202,6 +199,7 @@ pub async fn write_topic(
         committed: offsets.clone(),
         staged: offsets,
         staged_rows: 0,
+        refill_ends,
         epochs: BTreeMap::new(),
         set_aside: position(runtime.job.positions(), SET_ASIDE)?.unwrap_or_default(),
         newly_set_aside: 0,
@@ -223,6 +221,25 @@ pub async fn write_topic(
         drain.checkpoint().await?;
     }
     result
+}
+
+/// Returns the present end of the topic, if its rows are to replace all that the table has.
+async fn begin_refill(
+    runtime: &Runtime<'_>,
+    sink: &mut TopicSink<'_>,
+    starts: &Offsets,
+) -> Result<Option<Offsets>, Interruption> {
+    if !sink.replaces_rows() {
+        return Ok(None);
+    }
+    let (client, topic) = (runtime.job.client(), &runtime.context.topic);
+    let ends = list_offsets(client, topic, starts, OffsetAt::Latest).await?;
+    // Without a record, no commit would ever remove the old rows.
+    if let Some(writer) = sink.writer().filter(|_| ends == *starts) {
+        writer.commit(ends).await?;
+        return Ok(None);
+    }
+    Ok(Some(ends))
 }
 
 fn has_upserts(section: &TableSink) -> bool {
@@ -279,7 +296,8 @@ impl Drain<'_, '_> {
     }
 
     async fn compare_if_due(&mut self) -> Result<(), Interruption> {
-        let Some(complete) = self.compaction.due_comparison(&self.committed) else {
+        let due = self.compaction.due_comparison(&self.committed);
+        let Some(complete) = due.filter(|_| self.refill_ends.is_none()) else {
             return Ok(());
         };
         let may_filter = self.runtime.job.has_transforms() || self.compaction.is_view();
@@ -361,6 +379,9 @@ impl Drain<'_, '_> {
                 output: 0,
             };
             let is_full = self.sink.writer().is_some_and(|writer| writer.is_full());
+            if is_full && self.refill_ends.is_some() && !self.sink.spill()? {
+                self.refill_ends = None;
+            }
             if is_full || self.newly_set_aside >= SET_ASIDE_MAX {
                 self.staged.insert(partition, place.offset);
                 Box::pin(self.commit()).await?;
@@ -450,7 +471,9 @@ impl Drain<'_, '_> {
     }
 
     async fn commit(&mut self) -> Result<(), Interruption> {
-        if self.staged == self.committed {
+        self.refill_ends
+            .take_if(|ends| has_reached(&self.staged, ends));
+        if self.staged == self.committed || self.refill_ends.is_some() {
             return Ok(());
         }
         // The snapshots of other writers will expire.

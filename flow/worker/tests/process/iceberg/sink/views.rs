@@ -4,7 +4,7 @@ use super::{catalog, send, sink_file};
 use crate::connectors::cdc_copies::Shop;
 use crate::connectors::held_tables::{Target, cross};
 use crate::connectors::rig::Rig;
-use crate::harness::wait_until;
+use crate::harness::{Process, Workspace, wait_until};
 use crate::iceberg::scripts::Scripts;
 
 #[track_caller]
@@ -117,6 +117,66 @@ fn a_retyped_column_and_its_rows_come_in_one_commit() {
             }
         }
     }
+}
+
+#[test]
+fn a_table_that_is_written_again_has_all_rows_in_each_snapshot() {
+    const ROWS: usize = 3000;
+    let rig = &Rig {
+        broker: crate::registry::start("num.partitions=3").0,
+        workspace: Workspace::new(""),
+    };
+    let _worker = rig.flow("worker");
+    let rows = Vec::from_iter((0..ROWS).map(|id| format!(r#"{{"id":{id}}}"#)));
+    let rows = Vec::from_iter(rows.iter().map(String::as_str));
+    rig.broker.produce("ids", &rows);
+    sink_file(rig, catalog(rig), ["t", "v"], "", "format: avro");
+    // The number of rows in each snapshot, and the present type of the column `n`.
+    let look = || {
+        let folder = rig.workspace.path("lake/db/t/metadata");
+        let version = std::fs::read_to_string(folder.join("version-hint.text")).ok()?;
+        let text = std::fs::read(folder.join(format!("v{}.metadata.json", version.trim()))).ok()?;
+        let table: serde_json::Value = serde_json::from_slice(&text).ok()?;
+        let mut snapshots = table["snapshots"].as_array()?.clone();
+        snapshots.sort_by_key(|it| it["sequence-number"].as_i64());
+        let counts = Vec::from_iter(snapshots.iter().map(|it| {
+            let total = |key: &str| {
+                it["summary"][key]
+                    .as_str()
+                    .unwrap()
+                    .parse::<usize>()
+                    .unwrap()
+            };
+            total("total-records") - total("total-position-deletes")
+        }));
+        let mut schemas = table["schemas"].as_array()?.iter();
+        let schema = schemas.find(|it| it["schema-id"] == table["current-schema-id"])?;
+        let mut columns = schema["fields"].as_array()?.iter();
+        Some((
+            counts,
+            columns.find(|it| it["name"] == "n")?["type"].clone(),
+        ))
+    };
+
+    // The second version keeps the topic, and the third gets a new one.
+    let mut sink = None;
+    for (kind, stored) in [("bigint", "long"), ("float8", "double"), ("text", "string")] {
+        let mut shell = rig
+            .workspace
+            .command(&format!("sql -b {} -e", rig.broker.address));
+        Process::spawn(shell.arg(format!(
+            "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT id, count(*)::{kind} AS n FROM ids GROUP BY id"
+        )))
+        .succeeds();
+        sink.get_or_insert_with(|| rig.flow("deploy t.yaml").succeeds());
+        wait_until(&format!("the column is a {stored}"), || {
+            look().is_some_and(|(counts, found)| found == stored && counts.last() == Some(&ROWS))
+        });
+    }
+    let (counts, _) = look().unwrap();
+    let mut later = counts.iter().skip_while(|it| **it < ROWS);
+    assert!(later.all(|it| *it == ROWS), "{counts:?}");
+    shows(rig, "SELECT DISTINCT n FROM t", &["1"]);
 }
 
 /// The tables of a catalog.
