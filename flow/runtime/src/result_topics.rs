@@ -1,23 +1,27 @@
 //! The topics of `CREATE TABLE … AS`. Each holds the rows of one query and nothing else.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use flow_kafka::table as kafka;
 use flow_plan::Table;
 use flow_state::cluster::{Cluster, ClusterConfig};
 use flow_state::names::job_name;
-use flow_state::{Error, Result};
+use flow_state::{Error, Result, clock};
+use thalweg_client::tables::{FIRST_STATE, REPLACES, STATE};
 use thalweg_client::{Client, NewTopic, OffsetAt, Topic};
 
-use crate::catalog::created::CreatedTopic;
+use crate::catalog::created::{CreatedTopic, create_exclusively};
 use crate::catalog::records::Records;
-use crate::catalog::stored::{TableStates, announce_topic, announce_unfilled};
+use crate::catalog::stored::{State, TableStates, Writer, announce_topic, entry};
 use crate::job::Job;
 use crate::retention::{self, own_configs};
 use crate::state::changelog;
 use crate::state::compacted;
 use crate::state::pending_reset::PendingReset;
 use crate::state::tables::{PublishedTable, PublishedTables};
+
+const POLL_PAUSE: Duration = Duration::from_millis(20);
 
 fn result_tables(job: &Job) -> impl Iterator<Item = &Table> {
     let tables = job.plan.sinks.iter().map(|sink| &sink.table);
@@ -60,6 +64,14 @@ async fn earlier_result(
         && let Some(reset) = PendingReset::read(client, &job.name).await?
     {
         tables = reset.tables;
+        // A worker can die after it has replaced the topic, and before it has recorded the new id.
+        let state = TableStates::read(client, topic).await?.states.remove(topic);
+        if state.is_some_and(|it| it.is_unfilled && it.writer == Writer::of(&job.name)) {
+            let id = client.find_topic(topic).await?.map(|it| it.id.to_string());
+            for table in tables.values_mut().filter(|it| it.topic() == Some(topic)) {
+                table.own_topic_id.clone_from(&id);
+            }
+        }
     }
     let mut own = tables.into_values();
     Ok(own.find(|it| it.owns_topic() && it.topic() == Some(topic)))
@@ -235,8 +247,7 @@ pub(crate) async fn renew(
     let (client, sinks) = (&home.client, job.plan.sinks.iter().map(|it| &it.table));
     let own = sinks.filter(|it| kafka::owns_topic(it)).collect();
     for result in EarlierResult::among(client, job, own).await? {
-        let id = result.clear(client, cluster).await?;
-        announce_unfilled(client, &result.topic, &job.name).await;
+        let id = result.clear(client, cluster, true).await?;
         // If the rows are never committed, the next attempt must still take the topic for its own.
         if let Some(mut pending) = PendingReset::read(client, &job.name).await? {
             let earlier = pending.tables.values_mut();
@@ -249,7 +260,8 @@ pub(crate) async fn renew(
     open(home, cluster, job, tables, false).await
 }
 
-/// Returns the job that is about to renew the topic of a table, or has not filled it yet.
+/// Returns the job that is about to renew the topic of a table, or has not filled it yet. Only this tells
+/// the readers of brokers that store no states.
 pub async fn renewing_job(client: &Arc<Client>, table: &str) -> Result<Option<String>> {
     for topic in client.all_topics().await? {
         let Some(changelog) = topic
@@ -277,6 +289,50 @@ pub async fn renewing_job(client: &Arc<Client>, table: &str) -> Result<Option<St
         }
     }
     Ok(None)
+}
+
+/// Puts a new topic in the place of the `old` one, and returns its id. Our brokers do that in one step, in
+/// which they also store its `state`.
+async fn replace(
+    client: &Client,
+    old: Option<String>,
+    new: NewTopic<'_>,
+    state: &State,
+) -> Result<String> {
+    let (mut configs, (_, state)) = (new.configs.to_vec(), entry(STATE, Some(state)));
+    if client.stores_tables().await? {
+        configs.push((FIRST_STATE, &state));
+        configs.extend(old.as_deref().map(|id| (REPLACES, id)));
+    } else {
+        compacted::delete_topic(client, new.name).await?;
+    }
+    let wanted = NewTopic {
+        configs: &configs,
+        ..new
+    };
+    if !create_exclusively(client, &wanted).await? {
+        // A consumer has created it meanwhile, with a policy by which it would lose rows.
+        retention::adopt(client, new.name, new.configs).await?;
+        let state = [(STATE.to_owned(), state.clone())].into();
+        client
+            .set_table_entries(&[(new.name.to_owned(), state)].into())
+            .await?;
+    }
+
+    // The broker that is asked may lag behind the controller.
+    let deadline = clock::now() + client.timeout();
+    while clock::now() < deadline {
+        let found = client.find_topic(new.name).await?;
+        match found.map(|it| it.id.to_string()) {
+            // Apache Kafka before 2.8 gives all topics the same id.
+            Some(id) if old.as_ref() != Some(&id) || !client.stores_tables().await? => {
+                return Ok(id);
+            }
+            Some(_) | None => tokio::time::sleep(POLL_PAUSE).await,
+        }
+    }
+    let cause = format!("the brokers do not show the new topic '{}'", new.name);
+    Err(Error::Interrupted(cause))
 }
 
 /// A job runs without the right to record its topic.
@@ -351,9 +407,17 @@ impl EarlierResult {
     /// Deletes the topic and creates it again, because the records of a compacted topic cannot be
     /// deleted. Its subjects go too, since the new columns need not be compatible with the old
     /// ones. The job must have been fenced. Returns the id of the new topic.
-    pub async fn clear(&self, client: &Arc<Client>, cluster: &ClusterConfig) -> Result<String> {
-        let created = match client.find_topic(&self.topic).await? {
-            Some(topic) => CreatedTopic::find(client, &topic).await.unwrap_or_default(),
+    ///
+    /// If that `is_unfilled`, queries wait until the job has written all its rows.
+    pub async fn clear(
+        &self,
+        client: &Arc<Client>,
+        cluster: &ClusterConfig,
+        is_unfilled: bool,
+    ) -> Result<String> {
+        let old = client.find_topic(&self.topic).await?;
+        let created = match &old {
+            Some(topic) => CreatedTopic::find(client, topic).await.unwrap_or_default(),
             None => None,
         };
         if self.has_subjects {
@@ -363,7 +427,6 @@ impl EarlierResult {
                 tokio::task::block_in_place(|| registry.delete(&subject))?;
             }
         }
-        compacted::delete_topic(client, &self.topic).await?;
         let configs = self.configs.iter();
         let configs = Vec::from_iter(configs.map(|(key, value)| (key.as_str(), value.as_str())));
         let empty = NewTopic {
@@ -372,8 +435,9 @@ impl EarlierResult {
             replication_factor: self.replicas.and_then(|it| i16::try_from(it).ok()),
             configs: &configs,
         };
-        let id = client.ensure_topic(&empty).await?.id.to_string();
-        announce_topic(client, &self.topic, &self.job).await;
+        let mut state = State::starting(&self.job);
+        state.is_unfilled = is_unfilled;
+        let id = replace(client, old.map(|it| it.id.to_string()), empty, &state).await?;
         if let Some(mut created) = created {
             created.id.clone_from(&id);
             if self.has_subjects {

@@ -97,7 +97,7 @@ async fn write(client: &Arc<Client>, name: &str, value: Option<&[u8]>) -> Result
 }
 
 /// Returns false if the topic exists, as it may if a producer has just auto-created it.
-async fn create_exclusively(client: &Client, topic: &NewTopic<'_>) -> Result<bool> {
+pub(crate) async fn create_exclusively(client: &Client, topic: &NewTopic<'_>) -> Result<bool> {
     let config = |&(name, value): &(&str, &str)| CreatableTopicConfig {
         name: name.into(),
         value: Some(value.into()),

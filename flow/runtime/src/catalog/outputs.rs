@@ -168,6 +168,12 @@ impl Outputs {
         Ok(())
     }
 
+    /// Stores nothing more until the next claim. A topic that is about to be replaced must not get the
+    /// state of its predecessor, by which it would pass for filled.
+    pub(crate) async fn release(&self) {
+        *self.claimed.lock().await = None;
+    }
+
     /// Tries again to store what is missing.
     pub(crate) async fn flush(&self) {
         if let Some(claimed) = &mut *self.claimed.lock().await {

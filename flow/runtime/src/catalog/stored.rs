@@ -327,20 +327,7 @@ pub(crate) async fn source_types(
 /// Keeps the new topic of a job's table from passing for an empty table. During an outage of the
 /// controller, the job stores its state later.
 pub(crate) async fn announce_topic(client: &Client, topic: &str, job: &str) {
-    announce(client, topic, &State::starting(job)).await;
-}
-
-/// As [`announce_topic`], for a topic whose readers have to wait for its rows.
-pub(crate) async fn announce_unfilled(client: &Client, topic: &str, job: &str) {
-    let state = State {
-        is_unfilled: true,
-        ..State::starting(job)
-    };
-    announce(client, topic, &state).await;
-}
-
-async fn announce(client: &Client, topic: &str, state: &State) {
-    let state = [entry(STATE, Some(state))];
+    let state = [entry(STATE, Some(&State::starting(job)))];
     let _ = client
         .set_table_entries(&[(topic.to_owned(), state.into())].into())
         .await;

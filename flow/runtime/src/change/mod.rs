@@ -28,5 +28,5 @@ pub(crate) use assessment::Change;
 pub use assessment::plan_change;
 pub use plan::{ChangePlan, Consent, Step};
 pub use replaced_inputs::has_replaced_input;
-pub use reset::Reset;
+pub use reset::{Reset, can_compute_beside};
 pub use reset_record::ResetRecord;

@@ -48,6 +48,13 @@ fn is_generated(source: &Source) -> bool {
     location(&source.table).starts_with("connector ")
 }
 
+/// Whether the rows of a job can be computed again while it runs.
+pub fn can_compute_beside(job: &Job) -> bool {
+    job.plan.sources.iter().all(|it| {
+        !is_generated(it) && connector_of(&it.table.options).is_ok_and(|it| it.can_go_back())
+    })
+}
+
 /// A planned reset.
 pub struct Reset {
     /// What it does, or why it is refused.
@@ -130,8 +137,8 @@ impl Reset {
         Ok(reset)
     }
 
-    /// As [`Self::new`], but the topic keeps its rows until the new ones are computed, if the sources can be
-    /// replayed beside the running job. It is also refused if it could not delete that topic.
+    /// As [`Self::new`], but the topic keeps its rows until the new ones are computed. It is refused if
+    /// that is impossible, or if it could not delete that topic.
     pub async fn of_view(job: &Job, home: &Arc<Client>, defaults: &ClusterConfig) -> Result<Self> {
         let mut reset = Self::new(job, home, defaults).await?;
         for EarlierResult { topic, .. } in &reset.results {
@@ -142,22 +149,21 @@ impl Reset {
                 );
             }
         }
-        let can_replay = |it: &Source| {
-            !is_generated(it) && connector_of(&it.table.options).is_ok_and(|it| it.can_go_back())
-        };
-        reset.remainder.refills = reset.results.iter().any(EarlierResult::exists)
-            && job.plan.sources.iter().all(can_replay);
+        reset.remainder.refills = reset.results.iter().any(EarlierResult::exists);
+        if reset.refills() && !can_compute_beside(job) {
+            let table = &reset.results[0].topic;
+            let cause = format!(
+                "`{table}` needs a new topic, and its rows cannot be computed beforehand from generated rows or a CDC table; \
+                create it under another name, or drop `{table}` first"
+            );
+            reset.plan.refuse(&job.name, &cause);
+        }
         Ok(reset)
     }
 
     /// Whether the job computes its table before it creates the topic again.
     pub(crate) fn refills(&self) -> bool {
         self.remainder.refills
-    }
-
-    /// Whether a topic loses its rows before the new ones are computed.
-    pub fn empties_first(&self) -> bool {
-        !self.refills() && self.results.iter().any(EarlierResult::exists)
     }
 
     /// Returns the manifest that it leaves.
@@ -437,7 +443,7 @@ impl Reset {
         }
         changelog::discard(home, &self.job).await?;
         for result in self.results.iter().filter(|_| !keeps_topics) {
-            result.clear(home, defaults).await?;
+            result.clear(home, defaults, refills).await?;
         }
         if self.plan.replays || refills {
             let (tables, groups) = (PublishedTables::new(), ForeignGroups::default());

@@ -92,6 +92,7 @@ impl Switch<'_> {
                 job, home, control, ..
             } = self.setting;
             control.check_stop()?;
+            runtime.block_on(control.outputs.release());
             runtime.block_on(result_topics::renew(
                 home,
                 &self.context.defaults,

@@ -41,14 +41,16 @@ fn widens(old: &DataType, new: &DataType) -> bool {
 }
 
 /// Whether a record that Avro or JSON has written with the type `old` can be read as `new`, with the
-/// same value. A sum has 38 digits at any scale.
-fn is_promoted(old: &DataType, new: &DataType) -> bool {
+/// same value. A sum has 38 digits at any scale. Only JSON writes an integer as it does a decimal.
+fn is_promoted(old: &DataType, new: &DataType, is_json: bool) -> bool {
     use DataType as T;
     match (old, new) {
-        (T::Array(old), T::Array(new)) => widens(old, new) || is_promoted(old, new),
-        (T::Decimal(digits, places), T::Decimal(new_digits, new_places)) => {
-            places <= new_places
-                && (digits - places <= new_digits - new_places || *new_digits == 38)
+        (T::Array(old), T::Array(new)) => widens(old, new) || is_promoted(old, new, is_json),
+        (_, T::Decimal(new_digits, new_places)) if is_json || !old.is_integer() => {
+            old.digits().is_some_and(|(digits, places)| {
+                places <= *new_places
+                    && (digits - places <= new_digits - new_places || *new_digits == 38)
+            })
         }
         (T::Timestamp(old), T::Timestamp(new)) | (T::TimestampLtz(old), T::TimestampLtz(new)) => {
             old <= new
@@ -152,12 +154,13 @@ impl Shape {
         if !has_same_key && !is_plain_kafka(&new.options) {
             return Some("primary key".to_owned());
         }
+        let is_json = matches!(after.get("format"), Some(&("json" | "debezium-json")));
         let retyped = new.columns.iter().find(|to| {
             let mut earlier = old.columns.iter().filter(|from| from.name == to.name);
             earlier.any(|from| {
                 let fits = matches!(to.data_type, DataType::Row(_))
                     || widens(&from.data_type, &to.data_type)
-                    || (is_kafka(table) && is_promoted(&from.data_type, &to.data_type));
+                    || (is_kafka(table) && is_promoted(&from.data_type, &to.data_type, is_json));
                 !fits
             })
         });

@@ -3,6 +3,7 @@
 use flow_kafka::table as kafka;
 use flow_model::Changelog;
 use flow_plan::{Column, Source, Table};
+use flow_runtime::change::can_compute_beside;
 use flow_runtime::job::Job;
 use flow_runtime::script::Script;
 use flow_runtime::state::compacted::CompactedMap;
@@ -176,7 +177,10 @@ impl Dependents {
                 let next = script.and_then(|it| {
                     it.plan_again(&reader.name)
                         .ok()
-                        .filter(|next| can_start_over(it, next) || (next.is_view() && !starts_over))
+                        .filter(|next| match starts_over {
+                            true => can_start_over(it, next) && can_compute_beside(next),
+                            false => next.is_view(),
+                        })
                 });
                 let Some(mut next) = next else {
                     found.obstacle = objection(&reader);

@@ -30,8 +30,6 @@ pub(crate) struct Proposal {
     pub(crate) exists: bool,
     /// Whether there is nothing to store.
     pub(crate) is_unchanged: bool,
-    /// Whether the job starts over, and cannot compute its new rows before the old ones go.
-    pub(crate) empties_first: bool,
     pub(crate) dependents: Dependents,
     name: String,
     result_topics: Vec<String>,
@@ -133,7 +131,6 @@ impl Proposal {
             // A flag may be what a job that has failed is waiting for.
             is_unchanged: is_unchanged && *flags == ChangeFlags::default(),
             exists: deployed.is_some(),
-            empties_first: false,
             name: name.clone(),
             result_topics: result_topics::names(&job),
             dependents,
@@ -155,8 +152,7 @@ impl Proposal {
         let (name, deployment) = (&self.name, &mut self.deployment);
         let mut job = deployment.script.plan_again(name)?;
         job.takeover.allow_inexact = false;
-        let reset = Reset::of_view(&job, &registry.client, cluster).await?;
-        (self.empties_first, self.plan) = (reset.empties_first(), reset.plan);
+        self.plan = Reset::of_view(&job, &registry.client, cluster).await?.plan;
         job.previous = self
             .deployed
             .as_ref()

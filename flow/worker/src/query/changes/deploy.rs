@@ -82,10 +82,6 @@ impl Change {
             self.authorize(Needs::of(DEPLOY_JOB, name).topic(&[Operation::Delete], topic))
                 .await?;
             proposal.start_over(&registry, cluster).await?;
-            if proposal.empties_first {
-                return Err(format!("`{table}` needs a new topic, and its rows cannot be computed beforehand from generated rows or a CDC table; \
-                    create the new query under another name, or drop `{table}` first").into());
-            }
         } else if starts_over {
             let cause = proposal
                 .plan

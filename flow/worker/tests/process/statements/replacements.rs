@@ -2,7 +2,7 @@
 
 use super::{Cluster, PAYMENTS, REVENUE};
 use crate::connectors::gate::Gate;
-use crate::harness::{wait_until, watch_until};
+use crate::harness::{Process, wait_until, watch_until};
 
 const BY_CENTS: &str = "SELECT cents, count(*) AS n FROM payments GROUP BY cents";
 
@@ -122,9 +122,33 @@ fn a_view_of_generated_rows_is_not_emptied_by_a_replacement() {
 }
 
 #[test]
-fn a_query_waits_while_the_new_topic_is_empty() {
+fn a_view_of_generated_rows_is_not_emptied_when_its_other_input_is_replaced() {
+    let cluster = Cluster::start("");
+    cluster
+        .psql(&format!("{PAYMENTS}; CREATE MATERIALIZED VIEW {REVENUE}"))
+        .succeeds();
+    let create = "CREATE TABLE g (n INT) WITH ('connector' = 'datagen', 'number-of-rows' = '3');
+        CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM (SELECT 1 AS one FROM revenue UNION ALL SELECT 1 FROM g)";
+    cluster.shell(create).succeeds();
+    cluster.becomes("SELECT n FROM v", "5\n");
+    let id = cluster.topic_id("v");
+
+    let replace = format!("CREATE OR REPLACE MATERIALIZED VIEW revenue AS {BY_CENTS}");
+    cluster.psql(&replace).fails_with("delete that job first");
+    cluster.workspace.write("revenue.sql", replace);
+    cluster.flow("deploy revenue.sql --reset --yes").succeeds();
+    cluster.becomes_with_notice("SELECT n FROM v", "5\n", "or drop `v` first");
+    assert_eq!(cluster.topic_id("v"), id);
+
+    cluster.psql("DROP MATERIALIZED VIEW v").succeeds();
+    cluster.shell(create).succeeds();
+    cluster.becomes("SELECT n FROM v", "6\n");
+}
+
+/// Starts a replacement of `revenue` by these columns, and holds it between creating its topic and filling it.
+fn held_replacement(columns: &str) -> (Cluster, Gate, Process) {
     let mut cluster = Cluster::start("");
-    // The job registers the new columns between creating its topic and filling it.
+    // That is when the job registers the new columns.
     let port = cluster.http.rsplit(':').next().unwrap().parse().unwrap();
     let gate = Gate::before(port, "held_column");
     cluster.workspace.write(
@@ -140,16 +164,65 @@ fn a_query_waits_while_the_new_topic_is_empty() {
         .psql(&format!("{PAYMENTS}; CREATE MATERIALIZED VIEW {REVENUE}"))
         .succeeds();
     let first = cluster.topic_id("revenue");
-    let statement = cluster.psql(
-        "CREATE OR REPLACE MATERIALIZED VIEW revenue AS SELECT cents AS held_column FROM payments",
-    );
+    let statement = cluster.psql(&format!(
+        "CREATE OR REPLACE MATERIALIZED VIEW revenue AS SELECT {columns} AS held_column FROM payments"
+    ));
     gate.wait();
     assert_ne!(cluster.topic_id("revenue"), first);
+    (cluster, gate, statement)
+}
+
+#[test]
+fn a_query_of_any_pool_waits_while_the_new_topic_is_empty() {
+    let (cluster, gate, statement) = held_replacement("cents");
     let query = cluster.psql("SELECT count(*) FROM revenue");
+    let arguments = format!("sql --pool other -b {} -o csv -e", cluster.broker.address);
+    let mut other = cluster.workspace.command(&arguments);
+    let other = Process::spawn(other.arg("SELECT count(*) AS n FROM revenue"));
     // A query of any other incomplete table ends after three seconds.
     let began = std::time::Instant::now();
     wait_until("that time has passed", || began.elapsed().as_secs() > 3);
     gate.open();
     assert_eq!(query.succeeds(), "3\n");
+    assert_eq!(other.succeeds(), "n\n3\n");
     statement.succeeds();
+}
+
+#[test]
+fn a_replacement_that_fails_after_the_swap_gives_way_to_the_old_rows() {
+    let (cluster, gate, statement) = held_replacement("repeat(shop, 2000)");
+    // The rows have passed their trial.
+    cluster
+        .broker
+        .admin("topic alter revenue --set max.message.bytes=5000");
+    let arguments = format!("sql --pool other -b {} -o csv -e", cluster.broker.address);
+    let mut other = cluster.workspace.command(&arguments);
+    let other = Process::spawn(other.arg("SELECT count(*) AS n FROM revenue"));
+    gate.open();
+    statement.fails_with("keeps its query and its rows");
+    assert_eq!(other.succeeds(), "n\n2\n");
+    cluster
+        .psql("INSERT INTO payments VALUES ('south', 1)")
+        .succeeds();
+    cluster.becomes("SELECT * FROM revenue ORDER BY 1", "north|700\nsouth|301\n");
+}
+
+#[test]
+fn an_integer_becomes_a_decimal_in_place_only_in_json() {
+    let cluster = Cluster::start("");
+    cluster.psql(PAYMENTS).succeeds();
+    for (view, options, stays) in [
+        ("in_json", "WITH ('value.format' = 'json')", true),
+        ("in_avro", "", false),
+    ] {
+        let ids = [("int", "1000\n"), ("numeric(12, 2)", "1000.00\n")].map(|(kind, total)| {
+            let statement = format!(
+                "CREATE OR REPLACE MATERIALIZED VIEW {view} {options} AS SELECT shop, sum(cents)::{kind} AS v FROM payments GROUP BY shop"
+            );
+            cluster.psql(&statement).succeeds();
+            cluster.becomes(&format!("SELECT sum(v) FROM {view}"), total);
+            cluster.topic_id(view)
+        });
+        assert_eq!(ids[0] == ids[1], stays, "{view}");
+    }
 }
