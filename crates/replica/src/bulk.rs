@@ -167,6 +167,14 @@ impl<D: Disk> Shard<D> {
         Some(self.bulk.threshold.apply(configured))
     }
 
+    pub(crate) fn review_bulk_threshold(&mut self, now: Now) {
+        // The simulator's blocks are as much smaller as its write-behind is.
+        let divisor = self.disk.thresholds().write_behind_divisor;
+        let full_block_bytes = self.config.journal.block_bytes_target / divisor;
+        let appended = self.write_behind.appended_bytes;
+        (self.bulk.threshold).advance(appended, full_block_bytes, now.tick);
+    }
+
     /// Begins a bulk write, if the replica has enough for one.
     pub(crate) fn plan_bulk(
         &mut self,

@@ -80,14 +80,14 @@ impl GroupCommit {
 
     /// Whether work is queued, and another block may start in addition to those in flight.
     fn wants_block(&self, now: Tick) -> bool {
-        let has_full_block = self.in_flight.len() < USUAL_BLOCKS_IN_FLIGHT_MAX
-            && self.pending_bytes >= SECOND_BLOCK_BYTES_MIN;
-        (has_full_block || self.takes_small_block(now)) && !self.queue.is_empty()
-    }
-
-    fn takes_small_block(&self, now: Tick) -> bool {
-        let blocks = self.in_flight.len();
-        blocks == 0 || blocks < BLOCKS_IN_FLIGHT_MAX && self.syncs.wants_overlap(now)
+        let may_begin = match self.in_flight.len() {
+            0 => true,
+            blocks if self.syncs.wants_overlap(now) => blocks < BLOCKS_IN_FLIGHT_MAX,
+            blocks => {
+                blocks < USUAL_BLOCKS_IN_FLIGHT_MAX && self.pending_bytes >= SECOND_BLOCK_BYTES_MIN
+            }
+        };
+        may_begin && !self.queue.is_empty()
     }
 
     fn push_block(&mut self, block: InFlight) {
@@ -202,8 +202,7 @@ impl<D: Disk> Shard<D> {
     pub fn flush(&mut self, now: Now) {
         self.latest = now;
         self.health.is_journal_blocked = false;
-        let (appended, journal) = (self.write_behind.appended_bytes, &self.config.journal);
-        (self.bulk.threshold).advance(appended, journal.block_bytes_target, now.tick);
+        self.review_bulk_threshold(now);
         self.resume_paused();
         self.cache_writes(now);
 
@@ -337,13 +336,6 @@ impl<D: Disk> Shard<D> {
     pub(crate) fn is_writing_removed(&self) -> bool {
         let mut completions = self.group_commit.completions();
         completions.any(|completion| !self.replicas.contains_key(&completion.group))
-    }
-
-    /// Whether a flush would start a block for a small append, which would otherwise wait for a block
-    /// in flight.
-    #[must_use]
-    pub fn takes_small_block(&self) -> bool {
-        self.group_commit.takes_small_block(self.latest.tick)
     }
 
     /// Reports how long the write of a block took, before [`Self::block_written`]. The number of

@@ -131,7 +131,6 @@ fn four_blocks_overlap_while_syncs_are_slow_and_are_acknowledged_in_order() {
 
         let mut jobs = Vec::from_iter((0..5).filter_map(|_| start_block(&mut node, group)));
         assert_eq!(jobs.len(), blocks);
-        assert!(!node.shard.takes_small_block());
         let first = jobs.remove(0);
         for job in jobs {
             node.shard.block_written(job.perform());
