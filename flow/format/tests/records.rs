@@ -100,6 +100,10 @@ fn an_error_names_field_and_cause() {
         ),
         "malformed JSON at byte 1005"
     );
+    for first_line in ["[", "{\r", "[{},"] {
+        let message = error("json", first_line.as_bytes());
+        assert!(message.ends_with("one object in each line"), "{message}");
+    }
     assert_eq!(
         error("csv", b"a;1;2"),
         "expected 5 cells separated by ',' ('csv.field-delimiter'), found 1"

@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flow_model::{DataType, Field, Options};
-use flow_plan::Table;
+use flow_model::{DataType, Field, Need, Options};
+use flow_plan::{Source, Table};
 
 use crate::field_of_column;
 use crate::parse::{self, Parser};
@@ -53,8 +53,12 @@ pub fn is_inferred(table: &Table) -> bool {
 /// What a statement does with a name in one place.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Use {
-    /// `geo.city` or `items[1]`.
+    /// `geo.city`.
     Qualifier,
+    /// `items[1]`. What is done with the element is a use of the name too.
+    Subscripted,
+    /// `unnest(items)` in `FROM`, where the members of a row become columns.
+    Unnested,
     /// `props->'page'`, with that key.
     Key(String),
     /// Any other operator or function of JSON.
@@ -62,7 +66,7 @@ pub(crate) enum Use {
     Cast,
     /// It is compared or ordered.
     Compared,
-    /// It is the argument of a function, or of an operator of text.
+    /// It is the argument of a function or an operator of text.
     Text,
     Other,
 }
@@ -81,10 +85,24 @@ pub struct Mentions {
 }
 
 fn has_rows(data_type: &DataType) -> bool {
+    matches!(innermost(data_type), DataType::Row(_))
+}
+
+/// Returns the type of the values in an array at any depth, or else the type itself.
+fn innermost(data_type: &DataType) -> &DataType {
     match data_type {
-        DataType::Array(element) => has_rows(element),
-        other => matches!(other, DataType::Row(_)),
+        DataType::Array(element) => innermost(element),
+        other => other,
     }
+}
+
+/// Where a field is, which decides how a statement can name it.
+#[derive(Clone, Copy, PartialEq)]
+enum Place {
+    Record,
+    Row,
+    /// In a row within an array.
+    Element,
 }
 
 impl Mentions {
@@ -124,7 +142,12 @@ impl Mentions {
         let is_named = |it: &Field| self.members.contains(&it.name.to_lowercase());
         match data_type {
             DataType::String => true,
-            _ if self.uses(name).any(|it| *it == Use::Qualifier) => false,
+            _ if self
+                .uses(name)
+                .any(|it| matches!(it, Use::Qualifier | Use::Subscripted)) =>
+            {
+                false
+            }
             _ if (self.uses(name)).any(|it| matches!(it, Use::Key(_) | Use::Json)) => true,
             _ if self.keeps_rows => false,
             DataType::Row(fields) => !fields.iter().any(is_named),
@@ -132,11 +155,17 @@ impl Mentions {
         }
     }
 
-    /// Whether a string of RFC 3339 is a time. A cast or a function reads it as it was written.
+    /// Returns what they do with the values of a field, or with its elements.
+    fn uses_of_values(&self, name: &str) -> impl Iterator<Item = &Use> {
+        self.uses(name).filter(|it| **it != Use::Subscripted)
+    }
+
+    /// Whether a string of RFC 3339 is a time. It is read as it was written if they only cast it or
+    /// use it as text, since then nothing can compare it.
     fn is_time(&self, name: &str) -> bool {
         let is_raw = |it: &Use| matches!(it, Use::Cast | Use::Text);
-        self.uses(name).any(|it| *it == Use::Compared)
-            || !(self.keeps_rows || self.uses(name).any(is_raw))
+        let is_text = self.uses(name).next().is_some() && self.uses_of_values(name).all(is_raw);
+        self.uses(name).any(|it| *it == Use::Compared) || !(self.keeps_rows || is_text)
     }
 
     /// Whether they would mean the same if the column became `jsonb`.
@@ -147,12 +176,12 @@ impl Mentions {
 
     /// Adds the paths of the rows within a field whose other members would change the result.
     fn close(&self, path: String, field: &Field, is_in_whole: bool, closed: &mut Vec<String>) {
-        let DataType::Row(members) = &field.data_type else {
+        let DataType::Row(members) = innermost(&field.data_type) else {
             return;
         };
         let is_whole = is_in_whole
             || self.uses(&field.name).any(|it| match it {
-                Use::Qualifier => false,
+                Use::Qualifier | Use::Subscripted | Use::Unnested => false,
                 Use::Key(key) => {
                     !(members.iter()).any(|it| it.name == *key && !has_rows(&it.data_type))
                 }
@@ -164,32 +193,66 @@ impl Mentions {
         closed.extend(is_whole.then_some(path));
     }
 
-    /// Returns the type of a field in which the members that they order are times if they can be.
-    /// It fails at a member with several types, whose text has another order than its numbers.
-    fn ordered(&self, options: &Options, path: &str, own: &DataType) -> Result<DataType, String> {
-        let member = |field: &Field| {
-            let path = format!("{path}.{}", field.name);
-            let is_ordered = field.data_type == DataType::String
-                && self.members.contains(&field.name.to_lowercase())
-                && self.uses(&field.name).any(|it| *it == Use::Compared);
-            if is_ordered && lists(options, DOCUMENTS, &path) {
-                return Err(format!(
-                    "the values of field `{path}` have several types, so their order is not known; cast it, as in x::numeric"
-                ));
-            }
-            let data_type = match is_ordered && lists(options, TIMES, &path) {
-                true => DataType::TimestampLtz(6),
-                false => self.ordered(options, &path, &field.data_type)?,
-            };
-            Ok(Field {
-                data_type,
-                ..field.clone()
-            })
+    /// Returns the type of a field in which the texts that they name are times if they can be. It fails
+    /// at a member with several types that they do not cast, because its text would pass for a string.
+    fn typed(
+        &self,
+        options: &Options,
+        path: &str,
+        field: &Field,
+        place: Place,
+    ) -> Result<DataType, String> {
+        let name = &field.name;
+        let is_named = match place {
+            Place::Record => true,
+            Place::Row => self.members.contains(&name.to_lowercase()),
+            Place::Element => self.uses.contains_key(&name.to_lowercase()),
         };
-        Ok(match own {
-            DataType::Array(element) => DataType::array(self.ordered(options, path, element)?),
-            DataType::Row(fields) => {
-                DataType::Row(fields.iter().map(member).collect::<Result<_, String>>()?)
+        let of_type = |data_type: DataType| Field {
+            data_type,
+            ..field.clone()
+        };
+        let is_raw = |it: &Use| matches!(it, Use::Key(_) | Use::Json | Use::Cast);
+        Ok(match &field.data_type {
+            DataType::Array(element) => {
+                let place = if has_rows(element) {
+                    Place::Element
+                } else {
+                    place
+                };
+                DataType::array(self.typed(options, path, &of_type((**element).clone()), place)?)
+            }
+            DataType::Row(members) => {
+                let place = if place == Place::Record {
+                    Place::Row
+                } else {
+                    place
+                };
+                let member = |it: &Field| {
+                    Ok(Field {
+                        data_type: self.typed(
+                            options,
+                            &format!("{path}.{}", it.name),
+                            it,
+                            place,
+                        )?,
+                        ..it.clone()
+                    })
+                };
+                DataType::Row(members.iter().map(member).collect::<Result<_, String>>()?)
+            }
+            DataType::String if is_named && lists(options, TIMES, path) && self.is_time(name) => {
+                DataType::TimestampLtz(6)
+            }
+            DataType::String
+                if is_named
+                    && place != Place::Record
+                    && lists(options, DOCUMENTS, path)
+                    && !self.uses_of_values(name).all(is_raw) =>
+            {
+                return Err(format!(
+                    "the values of field `{path}` have several types; cast it wherever it is used, as in x::numeric or x::text"
+                ));
             }
             other => other.clone(),
         })
@@ -211,16 +274,10 @@ impl Mentions {
                 column.data_type = DataType::String;
                 columns.push(at);
                 documents.push(field);
-            } else if lists(&table.options, TIMES, &field)
-                && column.data_type == DataType::String
-                && self.is_time(&column.name)
-            {
-                column.data_type = DataType::TimestampLtz(6);
-                columns.push(at);
             } else {
-                let ordered = self.ordered(&table.options, &field, &column.data_type)?;
-                columns.extend((ordered != column.data_type).then_some(at));
-                column.data_type = ordered;
+                let typed = self.typed(&table.options, &field, &column.field(), Place::Record)?;
+                columns.extend((typed != column.data_type).then_some(at));
+                column.data_type = typed;
                 self.close(field, &column.field(), self.has_star, &mut closed);
             }
         }
@@ -242,6 +299,22 @@ impl Mentions {
             set_list(&mut table.options, DOCUMENTS, &names);
         }
         Ok(documents)
+    }
+
+    /// Makes a field that the sample has missed an error, if a `*` passes all fields of a source on.
+    /// A view then follows with a new column.
+    pub(crate) fn close_record(&self, source: &mut Source) {
+        let table = &mut source.table;
+        let mut columns = table.columns.iter().zip(&source.needs);
+        let is_whole = columns.all(|(column, need)| {
+            column.metadata.is_some() || column.name == crate::KEY_COLUMN || *need == Need::All
+        });
+        // The definitions of release 0.6.0 lack this option, and their views keep their columns.
+        let is_checked = table.options.iter().any(|it| it.0 == UNCHECKED);
+        if self.has_star && is_whole && is_checked && is_inferred(table) {
+            let closed = format!("*;{}", table.options.get(CLOSED).unwrap_or_default());
+            table.options.set(CLOSED, closed);
+        }
     }
 }
 
@@ -285,9 +358,16 @@ mod tests {
             (
                 "SELECT unnest(items), jsonb_array_length(t.tags) FROM t",
                 "geo;tags",
+                "items",
+            ),
+            (
+                "SELECT sku, cardinality(items) FROM t, unnest(items)",
+                "geo",
                 "",
             ),
-            ("INSERT INTO u SELECT * FROM t", "", "geo.pos;geo"),
+            ("SELECT items[n[1]]->>'sku' FROM t", "geo", ""),
+            ("SELECT items[1]->>'n' FROM t", "geo", "items"),
+            ("INSERT INTO u SELECT * FROM t", "", "geo.pos;geo;items"),
         ] {
             let mut table = Table {
                 name: "t".to_owned(),

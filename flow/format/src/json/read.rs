@@ -17,6 +17,9 @@ use crate::{Decode, RecordError, Remark, scalar, text_of};
 /// How many members are tried in order before a name is looked up. Records may omit some.
 const LOOKAHEAD: usize = 4;
 
+/// Explains the first line of a file that is one array, or that is printed with indentation.
+const SPANS_LINES: &str = ": the value goes on in the next line, but each line must be a whole record; write one object in each line";
+
 /// A type, reduced to what the job uses.
 #[derive(Debug, Clone)]
 enum Shape {
@@ -89,13 +92,11 @@ impl Members {
         self.is_closed = json.is_closed(path);
         for member in &mut self.list {
             let inner = StrictJson::path(path, &member.name);
-            match &mut member.shape {
-                Shape::Row(members) => members.guess(json, &inner),
-                Shape::Scalar(DataType::String) if path.is_empty() && json.is_document(&inner) => {
-                    (member.shape, member.shortcut) = (Shape::Document, Some(Shortcut::Nothing));
-                }
-                _ => {}
+            let is_text = matches!(member.shape, Shape::Scalar(DataType::String));
+            if is_text && path.is_empty() && json.is_document(&inner) {
+                (member.shape, member.shortcut) = (Shape::Document, Some(Shortcut::Nothing));
             }
+            member.shape.guess(json, &inner);
         }
     }
 }
@@ -110,6 +111,15 @@ impl Member {
 }
 
 impl Shape {
+    /// The rows in an array have the path of that array.
+    fn guess(&mut self, json: &StrictJson, path: &str) {
+        match self {
+            Self::Row(members) => members.guess(json, path),
+            Self::Array(element) => element.guess(json, path),
+            _ => {}
+        }
+    }
+
     /// Marks the scalars that a schema of Kafka Connect encodes.
     fn describe(&mut self, schema: &Schema, is_lossless: bool) {
         match self {
@@ -273,7 +283,11 @@ impl Decode for Reader {
         }
         done.ok_or_else(|| {
             pass.error.unwrap_or_else(|| {
-                RecordError::new(format!("malformed JSON at byte {}", scanner.at))
+                let cause = match record.trim_ascii() {
+                    b"[" | b"{" | [b'[', .., b','] => SPANS_LINES,
+                    _ => "",
+                };
+                RecordError::new(format!("malformed JSON at byte {}{cause}", scanner.at))
             })
         })
     }

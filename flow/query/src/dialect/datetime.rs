@@ -75,6 +75,7 @@ pub(super) const OVERLOADS: &[Overload] = &[
     overload("age", &[Timestamp, Timestamp], AS_SPAN, |a| Ok(age(&a[0], &a[1])?.into())),
     overload("date_part", &[Text, Other], FLOAT, date_part),
     overload("date_trunc", &[Text, Timestamp], AS_TIMESTAMP, truncate),
+    overload("date_trunc", &[Text, Timestamp, Text], |_| timestamp(true), truncate_in_zone),
     overload("date_trunc", &[Text, Time], AS_SPAN, truncate_time),
     overload("timezone", &[Text, Timestamp], |it| timestamp(!has_zone(&it.types[1])), convert_zone),
     overload("make_date", &[Int, Int, Int], AS_DATE, make_date),
@@ -384,6 +385,17 @@ fn truncate(arguments: &[Datum]) -> Result<Datum> {
         other => return Err(unsupported(format!("the unit '{other}'"))),
     };
     at_local_time(start.map(NaiveDateTime::from), &arguments[1])
+}
+
+fn truncate_in_zone(arguments: &[Datum]) -> Result<Datum> {
+    let Datum::Timestamp(micros, Some(_)) = arguments[1] else {
+        return Err(invalid(
+            "date_trunc with a time zone needs a timestamptz; cast the value to that",
+        ));
+    };
+    let instant = Datum::Timestamp(micros, Some(named_zone(arguments[2].text()?)?));
+    let start = truncate(&[arguments[0].clone(), instant])?;
+    Ok(Datum::Timestamp(start.micros()?, None))
 }
 
 /// PostgreSQL takes the time for an interval, which has nothing left of a day or more.

@@ -3,10 +3,13 @@
 use flow_model::{DataType, Field};
 use flow_plan::{Source, Table};
 use flow_sql::documents::{CLOSED, DOCUMENTS, TIMES, UNCHECKED, is_inferred, lists, set_list};
-use flow_sql::field_of_column;
+use flow_sql::{KEY_COLUMN, field_of_column};
 
 /// Returns `old` with the members that only `new` has.
 fn with_members(old: &DataType, new: &DataType) -> DataType {
+    if let (DataType::Array(own), DataType::Array(other)) = (old, new) {
+        return DataType::array(with_members(own, other));
+    }
     let (DataType::Row(own), DataType::Row(others)) = (old, new) else {
         return old.clone();
     };
@@ -20,8 +23,37 @@ fn with_members(old: &DataType, new: &DataType) -> DataType {
     DataType::Row(fields.into())
 }
 
+/// Adds the columns that only `now` has behind those of the other fields, and returns their fields.
+fn add_fields(now: &Table, table: &mut Table) -> Vec<String> {
+    let mut added = Vec::new();
+    for column in now.columns.iter().filter(|it| it.metadata.is_none()) {
+        if table.columns.iter().all(|it| it.name != column.name) {
+            let mut own = table.columns.iter();
+            let end = own.position(|it| it.metadata.is_some() || it.name == KEY_COLUMN);
+            table
+                .columns
+                .insert(end.unwrap_or(table.columns.len()), column.clone());
+            added.push(field_of_column(&column.name).to_owned());
+        }
+    }
+    added
+}
+
+/// Returns the paths in an option of `now` that lie within these fields.
+fn listed_within(now: &Table, key: &str, fields: &[String]) -> Vec<String> {
+    let paths = now.options.get(key).unwrap_or_default().split(';');
+    let within = paths.filter(|path| fields.iter().any(|it| is_within(path, it)));
+    within.map(str::to_owned).collect()
+}
+
+fn is_within(path: &str, field: &str) -> bool {
+    path.strip_prefix(field)
+        .is_some_and(|it| it.is_empty() || it.starts_with('.'))
+}
+
 /// Changes a table that has the columns of `source` and the options of the newly sampled `now`.
-/// Only a column that no longer fits gets another type. Returns whether there is one.
+/// Only a column that no longer fits gets another type, and only a `*` gets more columns. Returns
+/// whether either has happened.
 pub(crate) fn follow_documents(source: &Source, now: &Table, table: &mut Table) -> bool {
     let old = &source.table;
     if !is_inferred(old) || !is_inferred(now) {
@@ -38,7 +70,7 @@ pub(crate) fn follow_documents(source: &Source, now: &Table, table: &mut Table) 
         let is_listed = lists(&old.options, DOCUMENTS, field);
         let is_mixed = *sampled == DataType::String && lists(&now.options, DOCUMENTS, field);
         let mut closed = old.options.get(CLOSED).unwrap_or_default().split(';');
-        let is_closed = closed.any(|it| it == field || it.starts_with(&format!("{field}.")));
+        let is_closed = closed.any(|it| is_within(it, field));
 
         let wider = match need.any() {
             true if is_listed && is_mixed => DataType::String,
@@ -52,14 +84,25 @@ pub(crate) fn follow_documents(source: &Source, now: &Table, table: &mut Table) 
         (column.data_type, is_outgrown) = (wider, is_outgrown || has_changed);
     }
 
+    let added = match lists(&old.options, CLOSED, "*") {
+        true => add_fields(now, table),
+        false => Vec::new(),
+    };
+    is_outgrown |= !added.is_empty();
+    documents.extend(listed_within(now, DOCUMENTS, &added));
+
     // The texts of a definition without this option take any value.
     let mut unchecked = Vec::from_iter(old.options.get(UNCHECKED).map(str::to_owned));
     if is_outgrown && !unchecked.is_empty() {
         unchecked.extend(now.options.get(UNCHECKED).map(str::to_owned));
     }
     set_list(&mut table.options, UNCHECKED, &unchecked);
-    // A column that is read as a time has that type by now, and the others remain text.
-    set_list(&mut table.options, TIMES, &[]);
+    // An earlier column that is read as a time has that type by now, and the others remain text.
+    set_list(
+        &mut table.options,
+        TIMES,
+        &listed_within(now, TIMES, &added),
+    );
     set_list(&mut table.options, DOCUMENTS, &documents);
     is_outgrown
 }

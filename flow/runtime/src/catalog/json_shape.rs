@@ -188,9 +188,15 @@ impl Shape {
             {
                 *self = Self::LargeInteger
             }
-            (Self::Array(element), Json::Array(items)) => items
-                .iter()
-                .for_each(|item| element.learn(item, depth + 1, room)),
+            (Self::Array(element), Json::Array(items)) => {
+                for item in items {
+                    element.learn(item, depth + 1, room);
+                }
+                // As an array of texts, it would have 9 after 100.
+                if matches!(**element, Self::Mixed) {
+                    *self = Self::Mixed;
+                }
+            }
             (Self::Object(fields), Json::Object(members)) => {
                 for (name, member) in members {
                     let index = fields

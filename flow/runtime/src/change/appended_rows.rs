@@ -5,6 +5,7 @@ use flow_connect::tables::location;
 use flow_expr::{Expr, ExprKind, standard};
 use flow_model::{DataType, Value, decimal};
 use flow_plan::{Fingerprint, Node, Operator, Plan};
+use flow_sql::documents::{CLOSED, lists};
 
 /// Their results do not depend on the type of a number.
 const COMPARISONS: [&str; 10] = [
@@ -97,7 +98,18 @@ fn fingerprints(plan: &Plan) -> Vec<Fingerprint> {
     plan.fingerprints(&sources, &|_| 0)
 }
 
-/// Whether the only sink of `new` has the rows that `old` has written, at most with wider numbers.
+/// Whether a column is that of a field which no record has had so far, since `old` would have stopped at it.
+fn is_late_field(old: &Plan, new: &Plan, name: &str) -> bool {
+    let has = |plan: &Plan| {
+        let mut columns = plan.sources.iter().flat_map(|it| &it.table.columns);
+        columns.any(|it| it.name == name)
+    };
+    let mut options = old.sources.iter().map(|it| &it.table.options);
+    options.all(|it| lists(it, CLOSED, "*")) && has(new) && !has(old)
+}
+
+/// Whether the only sink of `new` has the rows that `old` has written, at most with wider numbers or with
+/// more columns that are NULL in them.
 pub fn keeps_appended_rows(old: &Plan, new: &Plan) -> bool {
     let ([before, after], [from, to]) = (
         [old, new].map(fingerprints),
@@ -121,8 +133,20 @@ pub fn keeps_appended_rows(old: &Plan, new: &Plan) -> bool {
                     && (!from.inputs.is_empty() || before[at].rows == after[at].rows)
             })
     };
-    has_same_columns
-        && ((was.rows == is.rows && was.columns == is.columns) || (!may_skip && is_only_wider()))
+    let only_adds_fields = || {
+        let kept = to.iter().zip(&is.columns);
+        let kept = kept.filter(|it| !is_late_field(old, new, &it.0.name));
+        let own = from.iter().zip(&was.columns);
+        was.rows == is.rows
+            && (kept.map(|(it, print)| (&it.name, &it.data_type, print)))
+                .eq(own.map(|(it, print)| (&it.name, &it.data_type, print)))
+    };
+    match has_same_columns {
+        true => {
+            (was.rows == is.rows && was.columns == is.columns) || (!may_skip && is_only_wider())
+        }
+        false => !may_skip && only_adds_fields(),
+    }
 }
 
 #[cfg(test)]

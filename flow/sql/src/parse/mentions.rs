@@ -11,6 +11,13 @@ const OF_JSON: [&str; 3] = ["json_array_", "json_typeof", "to_json"];
 /// What stands beside a value whose order matters, and the functions for which it does.
 const ORDERS: [&str; 7] = ["<", "<=", ">", ">=", "between", "asc", "desc"];
 const ORDERING: [&str; 5] = ["min", "max", "least", "greatest", "descriptor"];
+/// The functions whose first argument is text, besides those that start with `regexp_` or `sha`.
+const OF_TEXT: &str = "btrim char_length character_length concat concat_ws left length lower lpad ltrim md5 \
+    octet_length position replace reverse right rpad rtrim split_part starts_with string_agg \
+    string_to_array strpos substr substring to_date to_timestamp translate trim upper";
+const CLAUSES: [&str; 7] = [
+    "select", "from", "where", "group", "having", "order", "limit",
+];
 
 /// A token's class, and its text, in lower case unless it is a string.
 type Token = (Class, String);
@@ -19,6 +26,42 @@ type Token = (Class, String);
 fn plain(token: Option<&Token>) -> &str {
     let token = token.filter(|it| matches!(it.0, Class::Symbol | Class::Word));
     token.map_or("", |it| &it.1)
+}
+
+fn takes_text(function: &str) -> bool {
+    OF_TEXT.split(' ').any(|it| it == function)
+        || function.starts_with("regexp_")
+        || function.starts_with("sha")
+}
+
+/// Returns the keyword of the innermost clause that is open behind these tokens. That is `select`
+/// for `SELECT rank() OVER (ORDER BY a), f(`.
+fn clause(before: &[Token]) -> &str {
+    let mut depth = 0_usize;
+    for word in before.iter().rev().map(|it| plain(Some(it))) {
+        match word {
+            ")" => depth += 1,
+            "(" => depth = depth.saturating_sub(1),
+            _ if depth == 0 && CLAUSES.contains(&word) => return word,
+            _ => {}
+        }
+    }
+    ""
+}
+
+/// Skips the subscripts at the start, as in `[1][a[2]]`.
+fn behind_subscripts(mut tokens: &[Token]) -> &[Token] {
+    let mut depth = 0;
+    while let [first, rest @ ..] = tokens {
+        match plain(Some(first)) {
+            "[" => depth += 1,
+            _ if depth == 0 => break,
+            "]" => depth -= 1,
+            _ => {}
+        }
+        tokens = rest;
+    }
+    tokens
 }
 
 /// Returns what is done with the name between these tokens, unless none of its value matters.
@@ -32,7 +75,7 @@ fn use_between(mut before: &[Token], after: &[Token]) -> Option<Use> {
     let function = if previous(1) == "(" { previous(2) } else { "" };
     let text = after.get(1).filter(|it| it.0 == Class::String);
     Some(match [plain(after.first()), plain(after.get(1))] {
-        ["." | "[", _] => Use::Qualifier,
+        [".", _] => Use::Qualifier,
         [")", "."] => Use::Qualifier,
         ["->" | "->>", _] => text.map_or(Use::Json, |it| Use::Key(it.1.clone())),
         ["#" | "#>" | "#>>" | "?" | "?|" | "?&", _] | ["::", "json" | "jsonb"] => Use::Json,
@@ -42,13 +85,18 @@ fn use_between(mut before: &[Token], after: &[Token]) -> Option<Use> {
         ["is", "null"] => return None,
         ["is", "not"] if plain(after.get(2)) == "null" => return None,
         [")", _] if function == "count" => return None,
-        _ if previous(1) == "as" => return None,
+        _ if previous(1) == "as" || ["cardinality", "array_length"].contains(&function) => {
+            return None;
+        }
+        [")", _] if function == "unnest" && clause(before) == "from" => Use::Unnested,
         _ if function.starts_with("jsonb_") && !function.contains("build") => Use::Json,
         _ if OF_JSON.iter().any(|it| function.starts_with(it)) => Use::Json,
         [next, _] if ORDERS.contains(&next) || ORDERS.contains(&previous(1)) => Use::Compared,
-        _ if previous(2) == "order" || ORDERING.contains(&function) => Use::Compared,
+        _ if ORDERING.contains(&function) => Use::Compared,
         ["like" | "ilike" | "similar" | "~" | "||", _] | ["not", "like" | "ilike"] => Use::Text,
-        _ if previous(1) == "||" || !function.is_empty() => Use::Text,
+        _ if previous(1) == "||" || takes_text(function) => Use::Text,
+        ["=" | "<>" | "!=", _] if text.is_some() => Use::Compared,
+        _ if clause(before) == "order" => Use::Compared,
         _ => Use::Other,
     })
 }
@@ -84,7 +132,8 @@ impl Parser {
                         mentions.members.insert(text.clone());
                     }
                     let uses = mentions.uses.entry(text.clone()).or_default();
-                    uses.extend(use_between(before, after));
+                    uses.extend((plain(after.first()) == "[").then_some(Use::Subscripted));
+                    uses.extend(use_between(before, behind_subscripts(after)));
                 }
                 _ => {}
             }

@@ -305,6 +305,12 @@ impl<'a> Planner<'a> {
                 .insert(column, text);
         }
         plan.optimize(&|sink| self.connectors.stores_rows(sink));
+        // Only a table that the job creates can get more columns.
+        if (plan.sinks.iter()).all(|it| it.table.options.get(crate::OWNS_TOPIC).is_some()) {
+            for source in &mut plan.sources {
+                self.cluster.mentions.close_record(source);
+            }
+        }
         if let Some(sink) = plan.sink_with_volatile_join() {
             let table = &plan.sinks[sink].table;
             return fail(

@@ -116,13 +116,15 @@ fn no_statement_takes_mixed_values_or_times_for_text() {
     cluster.broker.produce(
         "t",
         &[
-            r#"{"code":"abc","geo":{"alt":9,"at":"2025-03-10T09:00:00Z"}}"#,
+            r#"{"mix":[9,"25"],"code":"abc","geo":{"alt":9,"at":"2025-03-10T09:00:00Z"}}"#,
             r#"{"code":7,"geo":{"alt":100,"at":"2025-03-10T08:00:00-05:00"}}"#,
             r#"{"geo":{"alt":"25"}}"#,
         ],
     );
     for (at, (items, remedy)) in [
         ("max(geo.alt)", "x::numeric"),
+        ("max(coalesce(geo.alt, '0'))", "x::numeric"),
+        ("max(mix)", "x::numeric"),
         ("max(code)", "x::numeric"),
         ("count(*) FILTER (WHERE code LIKE 'a%')", "#>> '{}'"),
         ("max(upper(code))", "#>> '{}'"),
@@ -141,6 +143,61 @@ fn no_statement_takes_mixed_values_or_times_for_text() {
     cluster.view("v", query);
     cluster.becomes(query, "100|1|1\n");
     cluster.becomes("SELECT * FROM v", "100|1|1\n");
+}
+
+#[test]
+fn a_time_is_one_wherever_it_is_and_however_it_is_compared() {
+    let cluster = Cluster::start("");
+    let times = ["09:00:00Z", "08:00:00-05:00", "10:00:00+01:00"].map(|it| {
+        let at = format!(r#""2025-03-10T{it}""#);
+        format!(r#"{{"at":{at},"geo":{{"seen":{at}}},"ts":[{at}]}}"#)
+    });
+    cluster
+        .broker
+        .produce("t", &times.each_ref().map(String::as_str));
+    let latest = "2025-03-10 13:00:00+00";
+    for (at, (query, expected)) in [
+        (
+            "count(*) AS n FROM t WHERE (at = '2025-03-10 09:00') AND at::date = '2025-03-10'",
+            "2",
+        ),
+        ("count(DISTINCT geo.seen) AS n FROM t", "2"),
+        ("max(x) AS x FROM (SELECT geo.seen AS x FROM t) u", latest),
+        ("max(coalesce(at, '2000-01-01')) AS x FROM t", latest),
+        ("max(ts[1]) AS x FROM t", latest),
+        (
+            "max(date_trunc('day', at, 'America/New_York')) AS x FROM t",
+            "2025-03-10 04:00:00+00",
+        ),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let (query, expected) = (format!("SELECT {query}"), format!("{expected}\n"));
+        assert_eq!(cluster.psql(&query).succeeds(), expected, "{query}");
+        cluster.view(&format!("v{at}"), &query);
+        cluster.has(&format!("v{at}"), &expected);
+    }
+}
+
+#[test]
+fn a_view_gets_late_fields_and_the_late_members_of_elements() {
+    let cluster = Cluster::start("");
+    cluster.broker.produce("t", &[r#"{"id":1}"#]);
+    cluster.view("whole", "SELECT * FROM t");
+    cluster.view("narrow", "SELECT count(*) AS n FROM (SELECT * FROM t) u");
+    cluster.broker.admin("topic delete-records t --all --yes");
+    cluster.broker.produce("t", &[r#"{"id":2,"more":{"a":1}}"#]);
+    // The last column is `_key`.
+    cluster.becomes("SELECT * FROM whole ORDER BY id", "1||\n2|{\"a\": 1}|\n");
+    cluster.becomes("SELECT * FROM narrow", "2\n");
+
+    cluster.broker.produce("u", &[r#"{"items":[{"sku":"a"}]}"#]);
+    cluster.view("members", "SELECT count(items[1]->>'n') AS n FROM u");
+    cluster
+        .broker
+        .produce("u", &[r#"{"items":[{"sku":"b","n":2}]}"#]);
+    cluster.becomes("SELECT * FROM members", "1\n");
 }
 
 #[test]
