@@ -300,17 +300,25 @@ async fn replace(
     state: &State,
 ) -> Result<String> {
     let (mut configs, (_, state)) = (new.configs.to_vec(), entry(STATE, Some(state)));
-    if client.stores_tables().await? {
-        configs.push((FIRST_STATE, &state));
-        configs.extend(old.as_deref().map(|id| (REPLACES, id)));
-    } else {
-        compacted::delete_topic(client, new.name).await?;
-    }
-    let wanted = NewTopic {
+    configs.push((FIRST_STATE, &state));
+    configs.extend(old.as_deref().map(|id| (REPLACES, id)));
+    let at_once = NewTopic {
         configs: &configs,
         ..new
     };
-    if !create_exclusively(client, &wanted).await? {
+    let attempt = match client.stores_tables().await? {
+        true => Some(create_exclusively(client, &at_once).await),
+        false => None,
+    };
+    let is_created = match attempt {
+        // The user of `--reset` needs no WRITE on the topic.
+        None | Some(Err(Error::Denied(_))) => {
+            compacted::delete_topic(client, new.name).await?;
+            create_exclusively(client, &new).await?
+        }
+        Some(created) => created?,
+    };
+    if !is_created {
         // A consumer has created it meanwhile, with a policy by which it would lose rows.
         retention::adopt(client, new.name, new.configs).await?;
         let state = [(STATE.to_owned(), state.clone())].into();
