@@ -39,12 +39,17 @@ type load struct {
 	sharers     int
 	percent     int
 	isTailed    bool
+	isTimed     bool
+	isSplit     bool
+	quota       float64
 	secure      string
 	certificate string
 	user        string
 	password    string
 	compressor  kgo.Compressor
 	program     []string
+	// latencies is set if requests are timed.
+	latencies *latencies
 }
 
 type command struct {
@@ -117,6 +122,9 @@ func run(args []string) error {
 	flags.IntVar(&l.sharers, "sharers", 0, "members of a share group that reads a stream")
 	flags.IntVar(&l.percent, "percent", 100, "size of a noisy load")
 	flags.BoolVar(&l.isTailed, "tail", false, "one consumer reads all partitions in lockstep")
+	flags.BoolVar(&l.isTimed, "timed", false, "a stream reports the latency of its requests")
+	flags.BoolVar(&l.isSplit, "split", false, "each partition of a stream has a consumer on a connection of its own")
+	flags.Float64Var(&l.quota, "quota", 0, "producer_byte_rate of the SASL user; 0 sets none")
 	flags.StringVar(&l.secure, "secure", "", "address of a single broker's SASL_SSL listener, which then carries the records")
 	flags.StringVar(&l.certificate, "certificate", "", "PEM file with that listener's certificate")
 	flags.StringVar(&l.user, "user", "", "SASL/PLAIN user of that listener")
@@ -125,6 +133,9 @@ func run(args []string) error {
 		return err
 	}
 	l.program = flags.Args()
+	if l.isTimed {
+		l.latencies = &latencies{histogram: newHistogram()}
+	}
 	limit := time.Duration(l.seconds*float64(time.Second))*4 + time.Minute
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()

@@ -25,6 +25,7 @@ type neighbour struct {
 var noises = map[string]func(*neighbour, context.Context) (func() error, error){
 	"gzip":           (*neighbour).recompression,
 	"joins":          (*neighbour).joins,
+	"metadata":       (*neighbour).metadataStorm,
 	"replay":         (*neighbour).replay,
 	"slow-consumers": (*neighbour).slowConsumers,
 	"producers":      (*neighbour).shortLivedProducers,
@@ -65,6 +66,46 @@ func (n *neighbour) wideTopic(ctx context.Context) (func() error, error) {
 		time.Sleep(5 * time.Second)
 		return err
 	}, nil
+}
+
+// unparsedMetadata only notes a response's size. Parsing a thousand of them would take the broker's cores.
+type unparsedMetadata struct {
+	kmsg.MetadataResponse
+	bytes int
+}
+
+func (u *unparsedMetadata) ReadFrom(body []byte) error {
+	u.bytes = len(body)
+	return nil
+}
+
+// metadataStorm lets all clients of one node ask for all topics at the same moment.
+func (n *neighbour) metadataStorm(ctx context.Context) (func() error, error) {
+	const partitionBytesMin = 20
+	leaders, err := n.createOwn(ctx, n.scaled(3_000))
+	if err != nil {
+		return nil, err
+	}
+	clients := make([]*connection, n.scaled(1_000))
+	ask := func(number int) error {
+		var response unparsedMetadata
+		err := clients[number].call(&kmsg.MetadataRequest{Version: 12}, &response)
+		if err == nil && response.bytes < partitionBytesMin*n.partitions {
+			err = fmt.Errorf("metadata of %d bytes for %d partitions", response.bytes, n.partitions)
+		}
+		return err
+	}
+	connect := func(number int) (err error) {
+		if clients[number], err = n.dial(ctx, leaders[0].address); err != nil {
+			return err
+		}
+		return clients[number].call(&kmsg.ApiVersionsRequest{}, &kmsg.ApiVersionsResponse{})
+	}
+	return func() error {
+		// The quiet producer has records in flight when the requests arrive.
+		time.Sleep(10 * quietInterval)
+		return inParallel(len(clients), len(clients), ask)
+	}, inParallel(len(clients), 16, connect)
 }
 
 // createMany creates topics of one partition, whose names begin with the prefix.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"sync"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -42,6 +43,18 @@ func newHistogram() *hdrhistogram.Histogram {
 
 func record(histogram *hdrhistogram.Histogram, took time.Duration) error {
 	return histogram.RecordValue(max(1, took.Microseconds()))
+}
+
+// latencies is a histogram that several connections fill.
+type latencies struct {
+	sync.Mutex
+	histogram *hdrhistogram.Histogram
+}
+
+func (l *latencies) record(took time.Duration) error {
+	l.Lock()
+	defer l.Unlock()
+	return record(l.histogram, took)
 }
 
 func spreadOf(histogram *hdrhistogram.Histogram) *spread {

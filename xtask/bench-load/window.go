@@ -24,6 +24,9 @@ func (l *load) window(work func() (records int64, err error)) (*report, error) {
 		Records: records, Bytes: records * int64(l.size),
 		Seconds: time.Since(started).Seconds(), CPUSeconds: cpuSeconds() - cpu,
 	}
+	if l.latencies != nil {
+		done.LatencyMicro = spreadOf(l.latencies.histogram)
+	}
 	if err := json.NewEncoder(os.Stdout).Encode(done); err != nil {
 		return nil, err
 	}

@@ -30,6 +30,11 @@ func (l *load) open(ctx context.Context) (s *session, err error) {
 			return nil, err
 		}
 	}
+	if l.quota > 0 {
+		if err := l.limitUser(ctx, s.admin); err != nil {
+			return nil, err
+		}
+	}
 	if s.leaders, s.start, err = l.leaders(ctx, s.admin); err != nil {
 		return nil, err
 	}
@@ -51,6 +56,19 @@ func (l *load) grant(ctx context.Context, admin *kgo.Client) error {
 		return err
 	}
 	return errors.Join(kerr.ErrorForCode(response.Results[0].ErrorCode), kerr.ErrorForCode(response.Results[1].ErrorCode))
+}
+
+// limitUser gives the user a quota for its writes.
+func (l *load) limitUser(ctx context.Context, admin *kgo.Client) error {
+	request := kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{
+		Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: &l.user}},
+		Ops:    []kmsg.AlterClientQuotasRequestEntryOp{{Key: "producer_byte_rate", Value: l.quota}},
+	}}}
+	response, err := request.RequestWith(ctx, admin)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(response.Entries[0].ErrorCode)
 }
 
 // fill writes prebuilt batches and reads nothing, so that the broker's caches stay as the writes left them.
@@ -108,6 +126,14 @@ func (s *session) startGroups(ctx context.Context, fail context.CancelCauseFunc)
 		consume(ctx, fail, group)
 		groups = append(groups, group)
 	}
+	if s.isSplit {
+		consumers, err := s.connectSkimmer(ctx, onePerPartition(s.leaders), s.start)
+		if err != nil {
+			return nil, err
+		}
+		consume(ctx, fail, consumers)
+		groups = append(groups, consumers)
+	}
 	if s.sharers == 0 {
 		return groups, nil
 	}
@@ -117,6 +143,16 @@ func (s *session) startGroups(ctx context.Context, fail context.CancelCauseFunc)
 	}
 	consume(ctx, fail, group)
 	return append(groups, group), group.prime(ctx, s.writers)
+}
+
+// onePerPartition repeats each leader for each of its partitions, so that a skimmer has a connection for each.
+func onePerPartition(leaders []*leader) (split []*leader) {
+	for _, one := range leaders {
+		for _, partition := range one.partitions {
+			split = append(split, &leader{address: one.address, partitions: []int32{partition}})
+		}
+	}
+	return split
 }
 
 // catchUp reads as many records as the topic has, from its start, while the connections write more.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -90,10 +91,14 @@ func (w *writers) run() error {
 	for _, one := range w.all {
 		// The receiver holds one more than the channel does.
 		inFlight := make(chan struct{}, w.inflight-1)
+		sentAt := make(chan time.Time, w.inflight)
 		tasks.Go(func() error {
 			defer close(inFlight)
 			for w.awaitTurn(started, w.perBatch*int64(w.batchesPerRequest(one))) {
 				inFlight <- struct{}{}
+				if w.isTimed {
+					sentAt <- time.Now()
+				}
 				if err := w.send(one); err != nil {
 					return err
 				}
@@ -104,6 +109,9 @@ func (w *writers) run() error {
 			for range inFlight {
 				if failed == nil {
 					failed = w.receive(one)
+				}
+				if w.isTimed {
+					failed = cmp.Or(failed, w.latencies.record(time.Since(<-sentAt)))
 				}
 			}
 			return failed

@@ -26,6 +26,7 @@ mod rounds;
 mod scenario;
 mod selection;
 mod session;
+mod slow_syncs;
 mod statistics;
 mod suites;
 mod thread_cpu;

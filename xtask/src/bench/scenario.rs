@@ -111,7 +111,8 @@ impl Scenario {
         fill(session, &target, records)
     }
 
-    fn run_once(
+    /// Measures one run on a topic that is named for the round.
+    pub(super) fn run_once(
         &self,
         session: &Session<'_>,
         system: &Deployment,

@@ -85,6 +85,12 @@ impl Threads {
         counted.fold(0.0, |sum, thread| sum + thread.seconds)
     }
 
+    /// The ids of the threads of one pool.
+    pub(super) fn ids_of(&self, name: &str) -> Vec<i32> {
+        let named = self.0.iter().filter(|(_, thread)| thread.name == name);
+        named.map(|(&id, _)| id).collect()
+    }
+
     /// The threads of one pool.
     pub(super) fn named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Thread> {
         self.0.values().filter(move |thread| thread.name == name)

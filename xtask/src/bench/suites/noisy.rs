@@ -24,7 +24,7 @@ pub(super) const SUITE: Suite = Suite {
     run,
 };
 
-const LOADS: [Entry; 7] = [
+const LOADS: [Entry; 8] = [
     Entry::new(
         "gzip",
         "Four producers write 40,000 records of 2 kB to a partition with `compression.type=gzip`",
@@ -32,6 +32,10 @@ const LOADS: [Entry; 7] = [
     Entry::new(
         "joins",
         "200 consumers join a group within five seconds, and subscribe to 500 topics by a pattern",
+    ),
+    Entry::new(
+        "metadata",
+        "1,000 clients of one node ask for the metadata of 3,000 partitions at the same moment",
     ),
     Entry::new(
         "replay",
@@ -143,6 +147,7 @@ fn disturb(session: &Session<'_>, system: &Deployment, name: &str) -> Result<Sam
     let mut sample = Sample::from([
         (Metric::LatencyP50, latency.p50),
         (Metric::LatencyP99, latency.p99),
+        (Metric::LatencyP999, latency.p999),
         (Metric::LoadSeconds, result.seconds),
     ]);
     if let Ok(before) = before {

@@ -34,7 +34,20 @@ const CONNECTIONS: Workload = Workload {
     ..PLAIN
 };
 
-const WORKLOADS: [Workload; 12] = [
+const CONNECTIONS_200: Workload = Workload {
+    name: "connections-200",
+    description: "Writes on 200 connections, each with one request of ten 100 B records in flight",
+    flags: &[
+        "--connections=200",
+        "--batch=1080",
+        "--spread=1",
+        "--inflight=1",
+        "--timed",
+    ],
+    ..CONNECTIONS
+};
+
+const WORKLOADS: [Workload; 15] = [
     PLAIN,
     Workload {
         name: "small-records",
@@ -45,18 +58,40 @@ const WORKLOADS: [Workload; 12] = [
     TLS,
     ZSTD,
     GROUPS,
+    CONNECTIONS_200,
     Workload {
-        name: "connections-200",
-        description: "Writes on 200 connections, each with one request of ten 100 B records in flight",
+        name: "connections-200-secured",
+        description: "The same through TLS 1.3 with SASL/PLAIN, topic ACLs and a quota that is not reached",
+        topology: Topology::Secured,
         flags: &[
             "--connections=200",
             "--batch=1080",
             "--spread=1",
             "--inflight=1",
+            "--timed",
+            "--quota=1e11",
         ],
-        ..CONNECTIONS
+        ..CONNECTIONS_200
     },
     CONNECTIONS,
+    Workload {
+        name: "ordinary",
+        description: "Writes to 96 partitions, with four batches of 16 KiB in each request",
+        percent: 200,
+        partitions: 96,
+        flags: &["--spread=4"],
+        ..PLAIN
+    },
+    Workload {
+        name: "consumers-200",
+        description: "200 consumers wait at the end of one partition each, while 5,000 batches of ten \
+                100 B records are written in a second",
+        percent: 3,
+        record_bytes: 100,
+        partitions: 200,
+        flags: &["--batch=1080", "--spread=1", "--rate=5e6", "--split"],
+        ..PLAIN
+    },
     Workload {
         name: "share",
         description: "Writes, until a share group of four franz-go members has received them. The \
