@@ -132,8 +132,6 @@ pub struct DroppedTable {
     pub if_exists: bool,
     /// `CASCADE`.
     pub cascades: bool,
-    /// The plain views that are dropped with it even without `CASCADE`.
-    pub own_views: Vec<String>,
     /// What the statement calls it.
     pub kind: TableKind,
 }
@@ -310,7 +308,6 @@ impl Session<'_> {
                     name: name.text,
                     if_exists,
                     cascades,
-                    own_views: Vec::new(),
                     kind: match (is_permanent_table, is_view) {
                         (false, _) => TableKind::View,
                         (true, false) => TableKind::Table,

@@ -164,16 +164,6 @@ pub struct Caveats {
     pub lacks_expired_rows: bool,
     /// Whether an input has changed in a way that the job cannot follow.
     pub is_outdated: bool,
-    /// Whether the job has a plan of release 0.5.0 or earlier whose sums can round or overflow, or that
-    /// gives an expression or a clause another meaning than PostgreSQL.
-    #[serde(
-        rename = "keeps_rounding_errors",
-        skip_serializing_if = "std::ops::Not::not"
-    )]
-    pub computes_otherwise: bool,
-    /// Whether it has such a plan, which takes a column for text although its type has other rules.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub compares_as_text: bool,
     /// Whether it has rounded a decimal to zero, or to a few digits, that PostgreSQL keeps.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_lost_digits: bool,
@@ -310,18 +300,6 @@ impl TableStates {
 pub(crate) async fn captured(client: &Client, topic: &str) -> Result<Option<(CapturedTable, i64)>> {
     let stored = read(client, Some(topic)).await?.remove(topic);
     Ok(stored.and_then(|it| it.definition?.captured))
-}
-
-/// Returns the source types of a topic's table by column, if the topic has a definition.
-pub(crate) async fn source_types(
-    client: &Client,
-    topic: &str,
-) -> Result<Option<BTreeMap<String, String>>> {
-    let stored = read(client, Some(topic)).await?.remove(topic);
-    Ok(stored.and_then(|it| it.definition).and_then(|it| {
-        let captured = it.captured.map(|(table, _)| table.source_types);
-        captured.or(it.table.map(|table| table.source_types))
-    }))
 }
 
 /// Keeps the new topic of a job's table from passing for an empty table. During an outage of the

@@ -307,7 +307,6 @@ impl Chain {
                 has_lost_digits,
                 has_numbers_as_text,
                 suspected_losses,
-                ..
             } = caveats;
             notices.extend(incomplete.map(|it| {
                 let it = if names_all {
