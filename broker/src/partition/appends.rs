@@ -116,7 +116,7 @@ pub(super) async fn expire_requests(partitions: Rc<Partitions>) {
         }
         Poll::Pending
     })
-    .await
+    .await;
 }
 
 /// Whether the client retries the batch after this error, and succeeds once the cause is gone.

@@ -14,6 +14,7 @@ mod fixture;
 #[cfg(feature = "http-api")]
 mod http;
 mod listeners;
+mod next_request;
 mod patterns;
 mod peers;
 #[cfg(feature = "http-api")]
