@@ -66,7 +66,7 @@ on_both_disks! {
         }
 
         let (_, replay) = open_at(disk, home).unwrap();
-        assert_eq!(indexes(&replay), [0, 1, 2, 3, 4]);
+        assert_eq!(indexes(&replay), [0, 1, 2, 3, 4, 5]);
     }
 
     fn every_entry_kind_is_replayed_with_its_payload(disk, home) {
