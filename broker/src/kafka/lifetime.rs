@@ -45,7 +45,7 @@ pub(super) async fn serve(
     let _registration = kafka.network.drain().register();
     let end = tokio::select! {
         biased;
-        () = revoked(&kafka, &peer) => CloseReason::Refused(format!("the credentials of {} were removed", peer.login.principal())),
+        end = revoked(&kafka, &peer) => end,
         end = connection.run() => end,
         () = Slot::evicted(slot.as_deref()) => CloseReason::Refused("max.connections exceeded".to_owned()),
     };
@@ -97,7 +97,7 @@ impl Connection<'_> {
             if let Some(until) = session.drain_deadline() {
                 return Poll::Ready(Ok(until));
             }
-            if session.is_waiting() && capacity.as_mut().poll(context).is_ready() {
+            if session.waits_for_earlier_requests() && capacity.as_mut().poll(context).is_ready() {
                 capacity.set(partitions.capacity_available());
             } else if drain_changed.as_mut().poll(context).is_ready() {
                 drain_changed.set(drain.changed());

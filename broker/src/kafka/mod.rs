@@ -130,7 +130,7 @@ impl KafkaApi {
             credentials_changed: Notify::new(),
             awaited_commits: stalled_producer::AwaitedCommits::default(),
             listings: listings::Queues::default(),
-            stage: stage::Stage::start(backend.network),
+            stage: stage::Stage::start(backend.network, backend.partitions),
             metadata_responses: SharedResponses::default(),
             request_bytes_max: (env.config.socket_request_max_bytes())
                 .min(env.config.memory().largest_request()),

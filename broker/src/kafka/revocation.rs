@@ -9,6 +9,7 @@ use tokio::time::timeout;
 
 use super::KafkaApi;
 use super::call::Client;
+use crate::net::close_reason::CloseReason;
 
 /// Wakes the connections at each change of a credential, and at no other change of the metadata.
 pub(super) async fn watch_credentials(kafka: Rc<KafkaApi>) {
@@ -21,22 +22,37 @@ pub(super) async fn watch_credentials(kafka: Rc<KafkaApi>) {
     }
 }
 
+/// How long the client's credential stays valid, unless it is removed.
+///
+/// # Errors
+/// It is revoked.
+pub(super) fn validity(kafka: &KafkaApi, client: &Client) -> Result<Duration, CloseReason> {
+    let Some(credential) = client.login.credential() else {
+        return Ok(Duration::MAX);
+    };
+    let Some(image) = kafka.cluster.access_image() else {
+        return Ok(Duration::MAX);
+    };
+    match credential.remaining_ms(&image, kafka.clock.now().wall.0) {
+        Some(ms) => Ok(Duration::from_millis(ms.max(1))),
+        None => Err(CloseReason::Refused(format!(
+            "the credentials of {} were removed",
+            client.login.principal()
+        ))),
+    }
+}
+
 /// Completes when the client's credential is revoked.
-pub(super) async fn revoked(kafka: &KafkaApi, client: &Client) {
+pub(super) async fn revoked(kafka: &KafkaApi, client: &Client) -> CloseReason {
     if !client.login.has_sasl() {
         return pending().await;
     }
     let mut remaining = Duration::MAX;
     loop {
         let _changed_or_expired = timeout(remaining, kafka.credentials_changed.notified()).await;
-        let Some((credential, image)) = client.login.credential().zip(kafka.cluster.access_image())
-        else {
-            remaining = Duration::MAX;
-            continue;
-        };
-        match credential.remaining_ms(&image, kafka.clock.now().wall.0) {
-            Some(ms) => remaining = Duration::from_millis(ms.max(1)),
-            None => return,
+        match validity(kafka, client) {
+            Ok(validity) => remaining = validity,
+            Err(reason) => return reason,
         }
     }
 }

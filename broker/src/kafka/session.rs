@@ -20,8 +20,9 @@ use super::decode::Incoming;
 use super::dispatch::{perform, receive};
 use super::inspect::Inspector;
 use super::pipeline::Pipeline;
+use super::revocation::validity;
 use super::stalled_producer::SILENCE_MAX;
-use crate::limits::{APPENDS_WAITING_BYTES_HIGH, REQUESTS_IN_FLIGHT_MAX};
+use crate::limits::REQUESTS_IN_FLIGHT_MAX;
 use crate::metrics::RequestStamp;
 use crate::net::close_reason::CloseReason;
 use crate::net::messages::{Closing, Payload, Terms};
@@ -29,6 +30,7 @@ use crate::net::port::Port;
 use crate::net::stream::Stream;
 
 pub(super) struct Session {
+    id: usize,
     kafka: Rc<KafkaApi>,
     peer: Rc<Client>,
     /// None on the controller listener.
@@ -37,6 +39,7 @@ pub(super) struct Session {
     inspector: Arc<Inspector>,
     /// A request that must see the effects of those before it, or waits for the disk to catch up.
     waiting: Option<(RequestStamp, Box<Call>)>,
+    disk_turn: DiskTurn,
     /// The requests in progress, each with its API and arrival time.
     replies: VecDeque<(RequestStamp, Reply)>,
     /// Whether the first reply is a future that has the task's waker.
@@ -53,6 +56,15 @@ pub(super) struct Session {
     /// Schedules a visit of the stage.
     stage: Waker,
     task: Waker,
+}
+
+/// A session's place among those whose next Produce request waits for the disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DiskTurn {
+    None,
+    Queued,
+    /// It may start one request during this visit.
+    Granted,
 }
 
 /// What a client may send, apart from flow control.
@@ -85,12 +97,14 @@ impl Session {
         });
         let terms = terms_of(kafka, peer);
         Self {
+            id,
             kafka: Rc::clone(kafka),
             peer: Rc::clone(peer),
             slot,
             port: Port::open(&kafka.stage.loops, id, stream, terms, decode),
             inspector,
             waiting: None,
+            disk_turn: DiskTurn::None,
             replies: VecDeque::new(),
             is_head_awaited: false,
             pipeline: Pipeline::new(kafka.partitions.pipelining_producers()),
@@ -106,6 +120,9 @@ impl Session {
     /// stopped because the time is over.
     pub(super) fn visit(&mut self, stop_at: Instant) -> bool {
         let has_more = self.advance(None, || Instant::now() >= stop_at);
+        if self.disk_turn == DiskTurn::Granted {
+            self.disk_turn = DiskTurn::None;
+        }
         if self.port.take_silence() && self.peer.stall.end(&self.kafka.awaited_commits) {
             let reason = "librdkafka is waiting for a stale group coordinator";
             self.fail(CloseReason::Redirected(reason));
@@ -116,13 +133,20 @@ impl Session {
         has_more
     }
 
+    /// Lets the request that waits for the disk start in the next visit.
+    pub(super) fn grant_disk_turn(&mut self) {
+        if self.disk_turn == DiskTurn::Queued {
+            self.disk_turn = DiskTurn::Granted;
+        }
+    }
+
     fn needs_task(&self) -> bool {
         let is_future =
             |(_, reply): &(_, Reply)| matches!(reply, Reply::Later(_) | Reply::Ordering(..));
         self.is_over
             || self.port.has_input_ended()
             || self.port.is_closed()
-            || self.waiting.is_some()
+            || self.waits_for_earlier_requests()
             || self.port.peek().is_some_and(|next| !next.is_produce())
             || !self.is_head_awaited && self.replies.front().is_some_and(is_future)
             || self.muted_until.is_some()
@@ -152,7 +176,11 @@ impl Session {
             }
             has_more = self.port.peek().is_some() && is_time_over();
         }
-        let is_held = self.waiting.is_some() || self.is_full_or_muted();
+        // A request counts towards the memory budget until the next read, and the disk may not have
+        // taken its records yet.
+        let is_unwritten = matches!(self.replies.front(), Some((_, Reply::Appending(_))))
+            && self.kafka.stage.is_disk_behind();
+        let is_held = self.waiting.is_some() || is_unwritten || self.is_full_or_muted();
         self.port.set_terms(Terms {
             is_held,
             ..terms_of(&self.kafka, &self.peer)
@@ -197,9 +225,8 @@ impl Session {
         !self.replies.is_empty()
     }
 
-    /// Whether a request waits for earlier ones or for the disk.
-    pub(super) fn is_waiting(&self) -> bool {
-        self.waiting.is_some()
+    pub(super) fn waits_for_earlier_requests(&self) -> bool {
+        self.waiting.is_some() && self.disk_turn != DiskTurn::Queued
     }
 
     fn is_full_or_muted(&self) -> bool {
@@ -212,18 +239,26 @@ impl Session {
     /// neither another Produce nor a Fetch, which changes nothing, can observe the overlap. A
     /// Produce that waits for a transaction coordinator has no fixed order yet.
     ///
-    /// Produce also waits for the disk.
-    fn must_wait(&self, api: Option<ApiKey>) -> bool {
+    /// Produce also waits for the disk, in the stage's queue.
+    fn must_wait(&mut self, api: Option<ApiKey>) -> bool {
         let mut replies = self.replies.iter();
         if api != Some(ApiKey::Produce) {
             return replies.any(|(_, reply)| !matches!(reply, Reply::Now(_)));
         }
-        self.kafka.partitions.appends_waiting_bytes() >= APPENDS_WAITING_BYTES_HIGH
-            || replies.any(|(ahead, reply)| match reply {
-                Reply::Now(_) | Reply::Appending(_) => false,
-                Reply::Ordering(order, _) => !order.is_fixed(),
-                Reply::Later(_) => !matches!(ahead.api, Some(ApiKey::Produce | ApiKey::Fetch)),
-            })
+        let is_blocked = replies.any(|(ahead, reply)| match reply {
+            Reply::Now(_) | Reply::Appending(_) => false,
+            Reply::Ordering(order, _) => !order.is_fixed(),
+            Reply::Later(_) => !matches!(ahead.api, Some(ApiKey::Produce | ApiKey::Fetch)),
+        });
+        if is_blocked {
+            return true;
+        }
+        self.disk_turn = match self.disk_turn {
+            DiskTurn::None if self.kafka.stage.joins_disk_queue(self.id) => DiskTurn::Queued,
+            DiskTurn::Queued => DiskTurn::Queued,
+            DiskTurn::None | DiskTurn::Granted => DiskTurn::None,
+        };
+        self.disk_turn == DiskTurn::Queued
     }
 
     /// Starts the next request if it may start, and returns whether it has.
@@ -238,6 +273,11 @@ impl Session {
             || !self.port.has_room_for_responses()
             || self.drain_deadline().is_some()
         {
+            return false;
+        }
+        // The task learns of a revocation too, but the stage can run before it.
+        if !is_task && let Err(reason) = validity(&self.kafka, &self.peer) {
+            self.fail(reason);
             return false;
         }
         let Some((stamp, call)) = self.next_call() else {
@@ -256,7 +296,7 @@ impl Session {
 
     /// The next request, or its immediate outcome. `None` if it has to wait.
     fn next_call(&mut self) -> Option<(RequestStamp, Result<Call, Outcome>)> {
-        if let Some((stamp, _)) = &self.waiting {
+        if let Some((stamp, _)) = self.waiting {
             let may_start = !self.must_wait(stamp.api);
             let (stamp, call) = self.waiting.take_if(|_| may_start)?;
             return Some((stamp, Ok(*call)));

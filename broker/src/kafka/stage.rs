@@ -6,21 +6,25 @@
 //! in the processor's caches. See `docs/internals/produce-path.md`.
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
+use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use super::decode::Incoming;
 use super::session::Session;
+use crate::limits::{APPENDS_WAITING_BYTES_HIGH, HEAVY_ROUND_TIME};
 use crate::net::Network;
 use crate::net::close_reason::CloseReason;
 use crate::net::loops::Loops;
 use crate::net::mailbox::{self, Mailbox};
 use crate::net::rounds::Rounds;
+use crate::partition::Partitions;
 use crate::task::spawn_urgent;
 
 pub(super) type SharedSession = Rc<RefCell<Session>>;
@@ -33,18 +37,25 @@ pub(super) struct Stage {
     free_ids: RefCell<Vec<usize>>,
     /// The sessions whose oldest request has completed its appends.
     woken: Arc<Mailbox<usize>>,
+    partitions: Rc<Partitions>,
+    /// The sessions whose next Produce request waits for the disk, oldest first. Without this order,
+    /// the room that a block frees would go to the producers that it has just answered.
+    disk_queue: RefCell<VecDeque<usize>>,
 }
 
 impl Stage {
-    pub(super) fn start(network: &Rc<Network>) -> Rc<Self> {
+    pub(super) fn start(network: &Rc<Network>, partitions: &Rc<Partitions>) -> Rc<Self> {
         let stage = Rc::new(Self {
             loops: Loops::start(network),
             sessions: RefCell::default(),
             free_ids: RefCell::default(),
             woken: Arc::default(),
+            partitions: Rc::clone(partitions),
+            disk_queue: RefCell::default(),
         });
         // Its rounds are bounded. As an ordinary task, it would get one connection's share.
         spawn_urgent(Rc::clone(&stage).run());
+        spawn_urgent(Rc::clone(&stage).serve_disk_queue());
         stage
     }
 
@@ -57,6 +68,51 @@ impl Stage {
         });
         let session = create((id, mailbox::waker(&self.woken, id)));
         Rc::clone(sessions[id].insert(Rc::new(RefCell::new(session))))
+    }
+
+    pub(super) fn is_disk_behind(&self) -> bool {
+        self.partitions.appends_waiting_bytes() >= APPENDS_WAITING_BYTES_HIGH
+    }
+
+    /// Queues a session if the disk is behind or others wait for it, and returns whether it has.
+    pub(super) fn joins_disk_queue(&self, id: usize) -> bool {
+        let mut queue = self.disk_queue.borrow_mut();
+        if !self.is_disk_behind() {
+            if queue.is_empty() {
+                return false;
+            }
+            // Room can also come without a write, as when a leader steps down.
+            self.partitions.notify_capacity();
+        }
+        queue.push_back(id);
+        true
+    }
+
+    /// Starts one request of each waiting session in turn, while the disk has room.
+    async fn serve_disk_queue(self: Rc<Self>) {
+        let next = || {
+            let mut queue = self.disk_queue.borrow_mut();
+            queue.pop_front_if(|_| !self.is_disk_behind())
+        };
+        loop {
+            let stop_at = Instant::now() + HEAVY_ROUND_TIME;
+            let mut is_time_over = false;
+            while !is_time_over && let Some(id) = next() {
+                if let Some(session) = self.session(id) {
+                    session.borrow_mut().grant_disk_turn();
+                }
+                if self.visit(id, stop_at) {
+                    self.woken.send(&mut vec![id]);
+                }
+                is_time_over = Instant::now() >= stop_at;
+            }
+            self.loops.flush();
+            if is_time_over {
+                yield_now().await;
+            } else {
+                self.partitions.capacity_available().await;
+            }
+        }
     }
 
     fn session(&self, id: usize) -> Option<SharedSession> {

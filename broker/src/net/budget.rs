@@ -128,11 +128,10 @@ mod tests {
         assert!(first.may_grow(true) && first.may_grow(true));
         assert!(!second.may_grow(true));
         assert!(small.may_grow(true));
-        let mut queue = budget.share();
-        queue.take_over(&mut first, REQUEST_BYTES_MAX);
-        first.hold(2 * UNCOUNTED_REQUEST_BYTES);
+        // The complete request waits in its session's queue, and the next one begins.
+        first.hold(REQUEST_BYTES_MAX + 2 * UNCOUNTED_REQUEST_BYTES);
         assert!(!second.may_grow(true), "the request is still in memory");
-        queue.hold(0);
+        first.hold(3 * UNCOUNTED_REQUEST_BYTES);
         assert!(second.may_grow(true) && !first.may_grow(true));
         drop((first, second, small));
         assert_eq!(budget.total.get(), 0);

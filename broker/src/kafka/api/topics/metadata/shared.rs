@@ -92,7 +92,10 @@ pub(super) fn respond(
     };
     let mut snapshots = kafka.metadata_responses.0.borrow_mut();
     // A request that has waited for an election must see its winner.
-    let fits = |it: &&Snapshot| it.taken_at > asked_at && it.is_complete && it.key == key;
+    let is_electing = kafka.cluster.is_electing();
+    let fits = |it: &&Snapshot| {
+        it.taken_at > asked_at && (it.is_complete || !is_electing) && it.key == key
+    };
     if let Some(snapshot) = snapshots.iter().find(fits) {
         return snapshot.outcome(caller, correlation_id);
     }
