@@ -114,7 +114,7 @@ pub(super) async fn expire_requests(partitions: Rc<Partitions>) {
         while alarm.poll(appends.next_expiry, context).is_ready() {
             partitions.with_shard(|shard| appends.expire(shard, Instant::now()));
         }
-        Poll::Pending
+        Poll::<()>::Pending
     })
     .await;
 }
