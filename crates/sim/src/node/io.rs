@@ -132,7 +132,7 @@ impl SimNode {
 
     /// Every other start of a node has slow syncs, and neighbouring nodes take turns.
     fn has_slow_syncs(&self) -> bool {
-        (self.id.0 % 2 == 0) == self.incarnation.is_multiple_of(2)
+        self.may_sync_slowly && (self.id.0 % 2 == 0) == self.incarnation.is_multiple_of(2)
     }
 
     /// The pending removals of files that precede a log's removal, with which they share a thread.

@@ -181,6 +181,8 @@ pub(crate) struct SimNode {
     contacts_before: Contacts,
     /// The part of [`Self::bulk_bytes`] from earlier incarnations.
     bulk_bytes_before: u64,
+    /// Whether some of its starts have slow syncs.
+    may_sync_slowly: bool,
     /// Journal blocks that were written while more than two were in flight.
     pub(crate) crowded_blocks: u64,
     /// Journal blocks that were written while the bulk threshold was lowered.
@@ -269,6 +271,7 @@ impl SimNode {
             tail_bytes_max: swarm.tail_bytes_max,
             serves_only_from_leaders: swarm.serves_only_from_leaders,
             bulk_bytes_before: 0,
+            may_sync_slowly: swarm.slow_syncs,
             crowded_blocks: 0,
             lowered_blocks: 0,
             running: None,
