@@ -88,8 +88,7 @@ impl<D: Disk> Shard<D> {
         let is_in_file = replica.may_bypass_journal()
             && replica.log.takes_bulk()
             && replica.log.takes_range_writes()
-            && self
-                .bulk_bytes_min()
+            && (self.config.journal.bulk_bytes_min)
                 .is_some_and(|min| replica.has_bulk_backlog(min));
         let is_too_far_ahead = replica.in_file_bytes >= CACHED_IN_FILE_BYTES_MAX
             || job.unsynced_bytes >= CACHED_BYTES_MAX

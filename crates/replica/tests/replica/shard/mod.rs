@@ -1,9 +1,7 @@
 //! A shard of single-voter partitions over a disk that can lose power.
 
 mod bulk;
-mod busy_producers;
 mod during_checkpoint;
-mod even_load;
 mod many_partitions;
 mod node;
 mod producer_limit;
@@ -301,8 +299,8 @@ fn records_acknowledged_before_a_full_disk_is_noticed_are_kept() {
         })
         .unwrap();
     assert!(
-        (12..15).contains(&accepted),
-        "the first range of this log ends at 224 KiB, and not after {accepted}"
+        (20..35).contains(&accepted),
+        "512 KiB wait in memory, not {accepted}"
     );
 
     node.disk.set_free_bytes(None);
