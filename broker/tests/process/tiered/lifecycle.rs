@@ -27,8 +27,10 @@ fn tiered_records_are_readable_before_and_after_a_kill() {
     );
 
     assert_eq!(offset_at(&mut client, EARLIEST), 0);
+    // Both offsets are still rising, so the one that must not lead is read first.
+    let local = offset_at(&mut client, EARLIEST_LOCAL);
     let tiered = offset_at(&mut client, LATEST_TIERED);
-    assert!(tiered >= offset_at(&mut client, EARLIEST_LOCAL) - 1);
+    assert!(tiered >= local - 1, "{tiered} and {local}");
     assert_records(&mut client, 0, 200);
     assert!(bucket.reads() > 0, "some of it came from the bucket");
     for from in [1, 3, 50, 99, 150, 199] {
