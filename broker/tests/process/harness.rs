@@ -312,6 +312,11 @@ impl Client {
         Ok(self.read_response::<R>(version)?.1)
     }
 
+    /// Waits until a response begins or the broker closes the connection, and reads nothing.
+    pub(crate) fn await_response(&self) -> io::Result<()> {
+        self.stream.peek(&mut [0]).map(drop)
+    }
+
     /// Sends bytes as they are.
     pub(crate) fn send_raw(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.write_all(bytes)

@@ -83,13 +83,11 @@ fn slow_consumers_stay_within_the_limit() {
             client
         };
         fetch().receive_response::<FetchRequest>(11).unwrap();
-        let responses = || {
-            MetricsPage::scrape(&broker)
-                .count(r#"thalweg_request_duration_seconds_count{api="Fetch"}"#)
-        };
-        let (before, expected) = (anonymous_mib(&broker), responses() + 150 * scale());
+        let before = anonymous_mib(&broker);
         let slow: Vec<_> = (0..150 * scale()).map(|_| fetch()).collect();
-        assert!(eventually(|| responses() >= expected));
+        for client in &slow {
+            client.await_response().unwrap();
+        }
         assert_within_limit(&broker, before);
         assert_eq!(
             broker.connect().read_all(topic, 499).unwrap(),

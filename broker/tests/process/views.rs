@@ -178,6 +178,46 @@ fn one_percent_filter_sends_at_most_two_percent_of_bytes() {
     assert!(passed * 50 <= all, "{passed} of {all} bytes");
 }
 
+#[test]
+fn a_fetch_takes_no_further_partition_once_its_response_is_full() {
+    let data = TempDir::new().unwrap();
+    let broker = Broker::start(data.path());
+    cli(&broker, "topic create wide --partitions 8");
+    let (mut client, value) = (broker.connect(), vec![b'm'; 10_000]);
+    let records = batch(std::slice::from_ref(&value), None);
+    for partition in 0..8 {
+        let produced = client.produce("wide", partition, records.clone());
+        assert_eq!(produced.unwrap(), (0, 0));
+    }
+    create_view(&mut client, "view", "wide", "regex-filter(regex: ^m)");
+
+    let mut request = fetch_request("view", 0, 0);
+    let all = (0..8).flat_map(|at| fetch_request("view", at, 0).topics.remove(0).partitions);
+    request.topics[0].partitions = all.collect();
+    let mut consume = |request: &mut FetchRequest| {
+        let response = client.call(request, 11).unwrap();
+        let mut served = Vec::new();
+        for (at, found) in response.responses[0].partitions.iter().enumerate() {
+            assert_eq!((found.error_code, found.high_watermark), (0, 1));
+            if found.records.as_ref().is_some_and(|it| !it.is_empty()) {
+                request.topics[0].partitions[at].fetch_offset = 1;
+                served.push(at);
+            }
+        }
+        served
+    };
+    let three_batches = i32::try_from(3 * records.len()).unwrap();
+    request.max_bytes = 1;
+    assert_eq!(consume(&mut request), [0], "the first batch always fits");
+    // A full response does not wait for more.
+    (request.min_bytes, request.max_wait_ms) = (1 << 20, i32::MAX);
+    request.max_bytes = three_batches;
+    assert_eq!(consume(&mut request), [1, 2, 3]);
+    assert_eq!(consume(&mut request), [4, 5, 6]);
+    request.min_bytes = 1;
+    assert_eq!(consume(&mut request), [7]);
+}
+
 /// Stores the module `eu`, which lets values with "EU" pass.
 pub(crate) fn store_filter(client: &mut Client) {
     let modules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../smartmodule-host/tests/modules");

@@ -35,7 +35,7 @@ impl Fetch {
         let mut computed = network.response_charge();
         loop {
             let mut failed = Vec::new();
-            let mut bytes_left = self.limits.bytes_max;
+            let (mut bytes_left, mut is_full) = (self.limits.bytes_max, false);
             computed.set(0);
             for (index, reader) in &mut readers {
                 bytes_left = bytes_left.min(network.room_for_records());
@@ -54,6 +54,11 @@ impl Fetch {
                 }
                 computed.set(before + reader.bytes());
                 bytes_left = bytes_left.saturating_sub(reader.bytes());
+                // A reader takes one batch whatever its limit, so 500 more would add 500 batches.
+                is_full = bytes_left == 0 && reader.bytes() > 0;
+                if is_full {
+                    break;
+                }
             }
 
             let pass = read::Pass::begin(&self).complete(&self).await;
@@ -62,6 +67,7 @@ impl Fetch {
             let view_bytes: usize = readers.iter().map(|(_, reader)| reader.bytes()).sum();
             let enough = bytes + view_bytes >= self.bytes_min
                 || !may_wait
+                || is_full
                 || readers.iter().any(|(_, reader)| reader.is_full())
                 || found.iter().all(PartitionRead::is_refused)
                 || !failed.is_empty()
