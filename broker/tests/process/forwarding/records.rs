@@ -16,7 +16,8 @@ use crate::trio::free_port;
 
 fn kcat(broker: &Broker, line: &str) -> String {
     let mut command = Command::new("kcat");
-    command.args(["-b", &format!("127.0.0.1:{}", broker.port)]);
+    // `-m` also limits the start and the commit of a transaction, by default to five seconds.
+    command.args(["-b", &format!("127.0.0.1:{}", broker.port), "-m", "60"]);
     let output = command.args(line.split(' ')).output();
     let output = output.expect("this test needs kcat; run `scripts/setup.sh test`");
     assert!(output.status.success(), "{output:?}");
