@@ -58,25 +58,28 @@ impl Counts {
         }
     }
 
-    fn own(&self) -> Result<u64, TierError> {
+    /// `None` for a new owner.
+    fn in_file(&self) -> Result<Option<u64>, TierError> {
         let mut bytes = [0; 8];
         match File::open(&self.file).and_then(|mut it| it.read_exact(&mut bytes)) {
-            Ok(()) => Ok(u64::from_be_bytes(bytes)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => self.in_bucket(),
+            Ok(()) => Ok(Some(u64::from_be_bytes(bytes))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(self.unusable(&error)),
         }
     }
 
+    fn own(&self) -> Result<u64, TierError> {
+        self.in_file()?.map_or_else(|| self.in_bucket(), Ok)
+    }
+
     /// Increases the count, unless it is behind that of the bucket. Returns whether it has done so.
     fn increase(&self) -> Result<bool, TierError> {
-        let own = self.own()?;
-        if self.in_bucket()? > own {
-            return Ok(false);
-        }
         let [.., high, low] = *random_uuid().as_bytes();
-        let step = match self.file.exists() {
-            true => 1 + u64::from(u16::from_be_bytes([high, low])),
-            false => FIRST_STEP,
+        // The bucket is read once. Between two reads, a former owner could count and get ahead.
+        let (own, step) = match (self.in_file()?, self.in_bucket()?) {
+            (None, in_bucket) => (in_bucket, FIRST_STEP),
+            (Some(own), in_bucket) if in_bucket > own => return Ok(false),
+            (Some(own), _) => (own, 1 + u64::from(u16::from_be_bytes([high, low]))),
         };
         // The file comes first, so that not even a power loss leaves the original behind the bucket.
         let bytes = own.saturating_add(step).to_be_bytes();

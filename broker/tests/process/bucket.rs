@@ -35,6 +35,8 @@ pub(crate) enum Behavior {
     Disconnects,
     /// Responds with 200 and does nothing, like a login page.
     CaptivePortal,
+    /// Another node counts right after the next read of a claim. Then it is healthy.
+    CountsAfterRead,
 }
 
 #[derive(Debug, Default)]
@@ -232,6 +234,7 @@ impl Bucket {
                 | Behavior::RejectsChecksums
                 | Behavior::Unavailable
                 | Behavior::Hangs
+                | Behavior::CountsAfterRead
                 | Behavior::CaptivePortal => {}
             }
             let mut headers = "etag: \"0\"\r\n".to_owned();
@@ -321,6 +324,15 @@ impl Bucket {
             "DELETE" => {
                 state.objects.remove(name);
                 ("204 No Content", Vec::new())
+            }
+            "GET" if behavior == Behavior::CountsAfterRead && name.contains(CLAIMS) => {
+                state.behavior = Behavior::Healthy;
+                let claim = state.objects.get_mut(name).unwrap();
+                let next = u64::from_be_bytes(claim[..].try_into().unwrap()) + 1;
+                (
+                    "200 OK",
+                    std::mem::replace(claim, next.to_be_bytes().into()),
+                )
             }
             "GET" => {
                 state.reads += usize::from(!name.contains(CLAIMS));

@@ -320,6 +320,26 @@ fn a_volume_snapshot_of_a_stopped_original_only_reads_the_bucket_until_made_owne
 }
 
 #[test]
+fn a_new_owner_gets_ahead_of_a_former_one_that_still_counts() {
+    let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
+    let broker = start(&dir, &bucket);
+    assert_eq!(create(&mut broker.connect(), SMALL), 0);
+    upload(&mut broker.connect(), 0, 48);
+    assert!(eventually(|| bucket.claim().is_some()));
+    broker.kill();
+    make_owner(&dir);
+    let count = || u64::from_be_bytes(bucket.claim().unwrap().try_into().unwrap());
+    let far_ahead = count() + (1 << 32);
+
+    bucket.set_behavior(Behavior::CountsAfterRead);
+    let owner = start(&dir, &bucket);
+    let is_copy = || owner.log().contains("this data directory is a copy");
+    assert!(eventually(|| count() > far_ahead || is_copy()));
+    assert!(!is_copy());
+    upload(&mut owner.connect(), 48, 80);
+}
+
+#[test]
 fn of_two_identical_directories_that_start_together_one_becomes_the_copy() {
     let (dir, bucket) = (TempDir::new().unwrap(), Bucket::start());
     let broker = start(&dir, &bucket);
