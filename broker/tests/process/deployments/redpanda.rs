@@ -48,6 +48,7 @@ fn kcat(broker: &Broker, settings: &[String], args: &[&str]) -> Result<String, S
     let mut kcat = Command::new("kcat");
     kcat.args([
         "-q",
+        "-m60",
         "-b",
         &format!("127.0.0.1:{}", broker.port),
         "-t",
