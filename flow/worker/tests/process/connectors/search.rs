@@ -70,8 +70,13 @@ impl OpenSearch {
 
     /// The documents of the indexes with this prefix, by `index/id`.
     fn documents(&self, prefix: &str) -> Value {
-        self.request("POST", &format!("{prefix}*/_refresh"));
-        let found = self.request("GET", &format!("{prefix}*/_search?size=100"));
+        let mut found = Value::Null;
+        // A search fails while the shard of a new index is starting.
+        wait_until("OpenSearch can search", || {
+            self.request("POST", &format!("{prefix}*/_refresh"));
+            found = self.request("GET", &format!("{prefix}*/_search?size=100"));
+            found["error"].is_null()
+        });
         let hits = found["hits"]["hits"].as_array().unwrap().iter();
         hits.map(|hit| {
             (
