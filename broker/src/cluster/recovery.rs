@@ -162,7 +162,8 @@ impl Cluster {
     /// Stops the state machine at a clean shutdown. The returned future persists the shutdown; await
     /// it once the journal is idle.
     pub(crate) fn stop_guard(&self) -> impl Future<Output = ()> {
-        let bytes = self.recovery.machine.take().map(Recovery::stop);
+        let machine = self.recovery.machine.take();
+        let bytes = machine.map(|machine| self.partitions.with_shard(|shard| machine.stop(shard)));
         async move {
             if let Some(bytes) = bytes {
                 self.save_history(bytes).await;

@@ -369,6 +369,8 @@ fn one_of_two_replicas_continues_after_a_clean_shutdown() {
     create_on(&nodes, "t", &[2, 1]);
     let mut written = TrackedProducer::new(&nodes);
     written.write(&nodes, 3);
+    // On a busy machine node 2 may have continued alone, and node 1 could then not take over.
+    await_replicas(&nodes, &[2, 1]);
     for node in [2, 0, 1] {
         stop(&mut nodes, node);
     }

@@ -57,7 +57,8 @@ pub use busy::keep_busy_leaders;
 pub use drill::{
     DrillOutcome, Histories, LearnerCase, Trimmed, lose_sole_voter_and_grant,
     recover_beside_follower_of_restored, recover_restored_and_intact, restart_reverted_nodes,
-    restore_beside_damaged_partner, restore_beside_former_voter, return_after_unproven_revert,
+    restart_without_unsighted_partner, restore_beside_damaged_partner, restore_beside_former_voter,
+    restore_without_unsighted_partner, return_after_unproven_revert,
     return_folders_with_cached_record, return_with_reused_replica_id, revert_beside_learner,
     revert_unsaved_sole_voter, run_drill,
 };

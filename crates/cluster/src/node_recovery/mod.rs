@@ -184,7 +184,7 @@ impl Recovery {
 
     /// Ends a clean shutdown. Returns the history to save once no entry is only cached.
     #[must_use]
-    pub fn stop(mut self) -> Vec<u8> {
-        self.guard.stop()
+    pub fn stop<D: Disk>(mut self, shard: &Shard<D>) -> Vec<u8> {
+        self.guard.stop(shard)
     }
 }

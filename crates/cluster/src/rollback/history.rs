@@ -149,6 +149,10 @@ pub(super) struct History {
     /// leaves it out.
     #[prost(bool, tag = "28")]
     pub(super) is_remounted: bool,
+    /// The nodes that shared a log with this one at a clean shutdown, and had no sighting then. A
+    /// node sends its position only after a save, and may commit entries before that.
+    #[prost(int32, repeated, tag = "29")]
+    unsighted: Vec<i32>,
 }
 
 /// A history as it was found at a start.
@@ -210,7 +214,7 @@ impl History {
         }
         if is_copy {
             history.unsettled_copy = Some(());
-            history.awaited = history.sightings.keys().copied().collect();
+            history.awaited = history.known_nodes().iter().map(|node| node.0).collect();
             history.is_copy = true;
             // A node that was given up may have returned since the copy was made.
             history.given_up.clear();
@@ -254,9 +258,17 @@ impl History {
         self.lost_cache.iter().chain(&self.lost_cache_of_damaged)
     }
 
-    /// The nodes that this one has ever heard from.
-    pub(super) fn known_nodes(&self) -> Vec<BrokerId> {
-        self.sightings.keys().copied().map(BrokerId).collect()
+    /// The nodes that this one has ever sighted, or shared a log with when it shut down.
+    pub(super) fn known_nodes(&self) -> BTreeSet<BrokerId> {
+        let nodes = self.sightings.keys().chain(&self.unsighted);
+        nodes.copied().map(BrokerId).collect()
+    }
+
+    /// Adds to the [`Self::known_nodes`].
+    pub(super) fn add_known_nodes(&mut self, nodes: impl Iterator<Item = BrokerId>) {
+        let known = self.known_nodes();
+        let new = nodes.filter(|node| !known.contains(node));
+        self.unsighted.extend(new.map(|node| node.0));
     }
 
     fn current(&self) -> &Position {

@@ -27,7 +27,7 @@ fn start(name: &str) -> History {
     };
     let [directory, incarnation] = [2, 99].map(|byte| Uuid::from_bytes([byte; 16]));
     let history = History::start(Some(&stored), directory, incarnation, 100);
-    assert_eq!(history.known_nodes(), [ABSENT, WITNESS], "{name}");
+    assert_eq!(history.known_nodes(), [ABSENT, WITNESS].into(), "{name}");
     history
 }
 

@@ -9,6 +9,7 @@ mod epochs;
 mod learners;
 mod ledger;
 mod operator;
+mod partners;
 mod scripts;
 mod steps;
 
@@ -26,6 +27,7 @@ pub use self::epochs::{
 };
 pub use self::learners::{LearnerCase, restore_beside_former_voter, revert_beside_learner};
 use self::ledger::Ledger;
+pub use self::partners::{restart_without_unsighted_partner, restore_without_unsighted_partner};
 pub use self::scripts::{
     Histories, Trimmed, recover_beside_follower_of_restored, recover_restored_and_intact,
     restore_beside_damaged_partner, return_folders_with_cached_record,
@@ -115,9 +117,14 @@ impl Drill {
         traced: bool,
         steps: impl FnOnce(&mut Self) -> Result<(), Violation>,
     ) -> DrillOutcome {
+        Self::new(seed, roles, traced).perform(steps)
+    }
+
+    /// A drill whose nodes have not been started.
+    fn new(seed: u64, roles: Vec<Role>, traced: bool) -> Self {
         let mut random = Random::new(seed);
         let swarm = draw_swarm(&mut random.split(), roles, seed.is_multiple_of(2));
-        let mut drill = Self {
+        Self {
             world: World::new(swarm, random, Trace::new(traced)),
             ledger: Ledger::default(),
             partitions: vec![METADATA_PARTITION],
@@ -126,9 +133,12 @@ impl Drill {
             hiding: BTreeSet::new(),
             lost: BTreeSet::new(),
             rolled_back: BTreeMap::new(),
-        };
-        let result = drill.form().and_then(|()| steps(&mut drill));
-        drill.outcome(result)
+        }
+    }
+
+    fn perform(mut self, steps: impl FnOnce(&mut Self) -> Result<(), Violation>) -> DrillOutcome {
+        let result = self.form().and_then(|()| steps(&mut self));
+        self.outcome(result)
     }
 
     /// Starts the cluster, and creates its topics.

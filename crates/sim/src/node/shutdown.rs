@@ -30,7 +30,7 @@ impl SimNode {
         {
             running.save = None;
             profile.has_stored_proof |= driver.has_proof;
-            profile.save_history(driver.machine.stop());
+            profile.save_history(driver.machine.stop(&running.shard));
         }
     }
 

@@ -3,7 +3,8 @@
 use thalweg_sim::{
     Histories, LearnerCase, Trimmed, lose_sole_voter_and_grant,
     recover_beside_follower_of_restored, recover_restored_and_intact, restart_reverted_nodes,
-    restore_beside_damaged_partner, restore_beside_former_voter, return_after_unproven_revert,
+    restart_without_unsighted_partner, restore_beside_damaged_partner, restore_beside_former_voter,
+    restore_without_unsighted_partner, return_after_unproven_revert,
     return_folders_with_cached_record, return_with_reused_replica_id, revert_beside_learner,
     revert_unsaved_sole_voter, run_drill,
 };
@@ -104,6 +105,16 @@ fn assert_passes_with(seed: u64, events: &[&str]) {
 #[test]
 fn one_of_two_replicas_repeats_no_epoch_of_a_partner_whose_grant_is_lost() {
     assert_eq!(lose_sole_voter_and_grant(1).outcome.violation, None);
+}
+
+#[test]
+fn one_of_two_replicas_continues_without_a_partner_that_has_sent_no_position() {
+    assert_eq!(restart_without_unsighted_partner(1).outcome.violation, None);
+}
+
+#[test]
+fn a_copy_waits_for_a_partner_that_has_sent_no_position() {
+    assert_eq!(restore_without_unsighted_partner(1).outcome.violation, None);
 }
 
 #[test]
