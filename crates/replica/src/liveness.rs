@@ -35,6 +35,8 @@ struct NodeLiveness {
     lost_at: Tick,
     /// The disk problem that it last reported.
     disk_problem: Option<DiskProblem>,
+    /// One of its replicas has sent a message, which may come before the first heartbeat.
+    is_heard: bool,
 }
 
 /// The liveness of all nodes that share a partition with this shard.
@@ -51,6 +53,12 @@ impl Links {
     /// Starts exchanging heartbeats with a node.
     pub(crate) fn add(&mut self, node: BrokerId) {
         self.nodes.entry(node).or_default();
+    }
+
+    pub(crate) fn note_message(&mut self, node: BrokerId) {
+        if let Some(link) = self.nodes.get_mut(&node) {
+            link.is_heard = true;
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -154,6 +162,13 @@ impl<D: Disk> Shard<D> {
     /// The nodes that get this one's heartbeats.
     pub fn linked_nodes(&self) -> impl Iterator<Item = BrokerId> {
         self.links.nodes.keys().copied()
+    }
+
+    /// The nodes whose replicas have sent a message since the start. Entries can have been
+    /// committed only with these.
+    pub fn heard_nodes(&self) -> impl Iterator<Item = BrokerId> {
+        let links = self.links.nodes.iter();
+        links.filter_map(|(&node, link)| link.is_heard.then_some(node))
     }
 
     /// Whether a node has sent heartbeats and they have timed out.

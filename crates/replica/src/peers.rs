@@ -60,6 +60,7 @@ impl<D: Disk> Shard<D> {
             return;
         }
 
+        self.links.note_message(from);
         match message {
             PeerMessage::Raft(message) => self.receive_raft(group, message),
             PeerMessage::FileRequest(request) => self.on_file_request(group, request),

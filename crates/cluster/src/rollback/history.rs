@@ -149,8 +149,8 @@ pub(super) struct History {
     /// leaves it out.
     #[prost(bool, tag = "28")]
     pub(super) is_remounted: bool,
-    /// The nodes that shared a log with this one at a clean shutdown, and had no sighting then. A
-    /// node sends its position only after a save, and may commit entries before that.
+    /// The nodes whose replicas had sent messages before a clean shutdown, and that had no sighting
+    /// then. A node sends its position only after a save. Release 0.6.0 leaves it out.
     #[prost(int32, repeated, tag = "29")]
     unsighted: Vec<i32>,
 }
@@ -258,7 +258,7 @@ impl History {
         self.lost_cache.iter().chain(&self.lost_cache_of_damaged)
     }
 
-    /// The nodes that this one has ever sighted, or shared a log with when it shut down.
+    /// The nodes that this one has ever sighted, or heard from before a clean shutdown.
     pub(super) fn known_nodes(&self) -> BTreeSet<BrokerId> {
         let nodes = self.sightings.keys().chain(&self.unsighted);
         nodes.copied().map(BrokerId).collect()

@@ -445,7 +445,7 @@ impl Guard {
 
     /// The history to save at the end of a clean shutdown.
     pub fn stop<D: Disk>(&mut self, shard: &Shard<D>) -> Vec<u8> {
-        self.history.add_known_nodes(shard.linked_nodes());
+        self.history.add_known_nodes(shard.heard_nodes());
         self.history.stop();
         self.history.encode_to_vec()
     }

@@ -29,27 +29,32 @@ pub fn restart_without_unsighted_partner(seed: u64) -> DrillOutcome {
     })
 }
 
-/// The other two nodes are restored from copies, so only the partner has the last record.
+/// The other replica is restored from a copy and the controller is reverted, so that only the partner
+/// has the last record. With `is_stopped`, the backups are of stopped nodes.
 #[must_use]
-pub fn restore_without_unsighted_partner(seed: u64) -> DrillOutcome {
+pub fn restore_without_unsighted_partner(seed: u64, is_stopped: bool) -> DrillOutcome {
     prepare(seed).perform(|drill| {
-        let restored = [CONTROLLER, SURVIVOR];
-        shut_down(drill)?;
-        for id in restored {
-            drill.back_up(id);
+        if is_stopped {
+            shut_down(drill)?;
         }
+        drill.back_up(CONTROLLER);
+        drill.back_up(SURVIVOR);
         drill.start(&drill.all())?;
         drill.await_state("both replicas continue", |it| it.leaderless().is_empty())?;
         drill.write()?;
 
         shut_down(drill)?;
-        for id in restored {
-            drill.restore(id, true);
-        }
-        drill.start(&restored.into())?;
-        drill.pass(20_000)?;
-        if !drill.leaderless().contains(&drill.partitions[1]) {
-            return Err(drill.stuck("a copy waits for its partner"));
+        drill.restore(CONTROLLER, false);
+        drill.restore(SURVIVOR, true);
+        // The second start follows a clean shutdown, whatever the backup shows.
+        for _ in 0..2 {
+            drill.start(&[CONTROLLER, SURVIVOR].into())?;
+            drill.await_state("the copy serves", |it| it.serving().contains(&SURVIVOR))?;
+            drill.pass(15_000)?;
+            if drill.leaderless() != drill.partitions[1..] {
+                return Err(drill.stuck("a copy waits for its partner"));
+            }
+            drill.stop(SURVIVOR, true)?;
         }
         drill.start(&drill.all())?;
         drill.repair()

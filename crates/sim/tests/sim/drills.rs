@@ -114,7 +114,10 @@ fn one_of_two_replicas_continues_without_a_partner_that_has_sent_no_position() {
 
 #[test]
 fn a_copy_waits_for_a_partner_that_has_sent_no_position() {
-    assert_eq!(restore_without_unsighted_partner(1).outcome.violation, None);
+    for is_stopped in [true, false] {
+        let outcome = restore_without_unsighted_partner(1, is_stopped).outcome;
+        assert_eq!(outcome.violation, None, "is_stopped: {is_stopped}");
+    }
 }
 
 #[test]
