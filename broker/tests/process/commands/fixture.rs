@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use crate::harness::Broker;
+use crate::harness::{Broker, eventually};
 
 /// The output and exit code of a command.
 pub(crate) struct CommandOutput {
@@ -55,6 +55,16 @@ pub(crate) fn run_ok(broker: &Broker, args: &[&str], input: &[u8]) -> String {
 /// Runs a space-separated command line that must succeed, and returns its standard output.
 pub(crate) fn cli(broker: &Broker, line: &str) -> String {
     run_ok(broker, &line.split(' ').collect::<Vec<_>>(), b"")
+}
+
+/// Whether `consume` with these arguments eventually prints exactly `expected`. An attempt fails if
+/// retention deletes records while it reads them.
+pub(crate) fn reads(broker: &Broker, arguments: &str, expected: &str) -> bool {
+    let line = format!("consume {arguments} --from-beginning");
+    eventually(|| {
+        let read = run(broker, &line.split(' ').collect::<Vec<_>>(), b"");
+        read.code == Some(0) && read.stdout == expected
+    })
 }
 
 /// Asserts that a command line fails with this text in its error.

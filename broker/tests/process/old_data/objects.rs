@@ -11,8 +11,9 @@ use thalweg_wire::messages::{
     StreamsGroupHeartbeatRequest,
 };
 
-use super::aging::{Settings, cli, reads};
+use super::aging::{Settings, cli};
 use crate::authorization::authenticate;
+use crate::commands::reads;
 use crate::harness::{Broker, eventually};
 use crate::module_cache;
 use crate::shares::{
