@@ -17,9 +17,9 @@ use thalweg_wire::messages::{
 };
 use thalweg_wire::{MetadataValue, Str};
 
-use crate::commands::{reads, run_ok};
+use crate::commands::{cli, cli_beside_retention, run_ok};
 use crate::files::files;
-use crate::harness::{Broker, batch, next_port};
+use crate::harness::{Broker, batch, eventually, next_port};
 
 /// A stopped Kafka's log directory.
 pub(crate) struct KafkaLogDir {
@@ -270,13 +270,16 @@ fn imported_records_are_kept_until_a_retention_is_given() {
         "log.retention.check.interval.ms=50",
         "log.retention.hours=168",
     ];
+    let is_empty = |broker: &Broker, topic| {
+        cli_beside_retention(broker, &format!("consume {topic} --from-beginning")).is_empty()
+    };
     let mut broker = Broker::start_with(&new, &settings[..2]);
-    assert!(reads(&broker, "expiring", ""));
-    assert!(reads(&broker, "kept", "old\n"));
+    assert!(eventually(|| is_empty(&broker, "expiring")));
+    assert_eq!(cli(&broker, "consume kept --from-beginning"), "old\n");
     assert!(broker.log().contains("set log.retention.hours"));
     assert!(broker.terminate().success());
     let broker = Broker::start_with(&new, &settings);
-    assert!(reads(&broker, "kept", ""));
+    assert!(eventually(|| is_empty(&broker, "kept")));
 }
 
 #[test]

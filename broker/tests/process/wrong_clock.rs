@@ -8,7 +8,7 @@ use thalweg_wire::messages::InitProducerIdRequest;
 
 use crate::balancing::{assert_prints, growing};
 use crate::bucket::Bucket;
-use crate::commands::{cli, run, run_ok};
+use crate::commands::{cli, cli_beside_retention, run, run_ok};
 use crate::harness::{Broker, eventually};
 use crate::moves::{assert_health_fails, create_on};
 use crate::moving_clock::moving_clock;
@@ -24,18 +24,6 @@ struct Fixture {
     cluster: TestCluster,
     clocks: tempfile::TempDir,
     library: PathBuf,
-}
-
-/// Runs a command like `cli`, and again if retention deletes records while it reads them.
-fn read(node: &Broker, line: &str) -> String {
-    for _ in 0..20 {
-        let output = run(node, &Vec::from_iter(line.split(' ')), b"");
-        if !output.stderr.contains("deleted before they could be read") {
-            assert_eq!(output.code, Some(0), "{line}: {}", output.stderr);
-            return output.stdout;
-        }
-    }
-    panic!("{line}: records were deleted during every attempt");
 }
 
 impl Fixture {
@@ -135,7 +123,7 @@ impl Fixture {
             "group list",
             "transaction list",
         ]
-        .map(|line| read(self.node(), line).lines().count())
+        .map(|line| cli_beside_retention(self.node(), line).lines().count())
     }
 
     /// Lets the third node lead and expire something, and checks that all else is still there.
@@ -144,7 +132,7 @@ impl Fixture {
             .code
             == Some(0)));
         cli(self.node(), "produce brief -v gone");
-        assert!(eventually(|| read(
+        assert!(eventually(|| cli_beside_retention(
             self.node(),
             "consume brief --from-beginning"
         )
@@ -206,7 +194,8 @@ fn only_the_clocks_of_a_majority_expire_tombstones_and_tiered_segments() {
         );
     }
     let count = |topic, text| {
-        let records = read(node, &format!("consume {topic} --from-beginning -o json"));
+        let records =
+            cli_beside_retention(node, &format!("consume {topic} --from-beginning -o json"));
         records.matches(text).count()
     };
     // Each filler begins a segment. The third node compacts or uploads the earlier ones.

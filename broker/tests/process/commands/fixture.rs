@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use crate::harness::{Broker, eventually};
+use crate::harness::Broker;
 
 /// The output and exit code of a command.
 pub(crate) struct CommandOutput {
@@ -57,14 +57,16 @@ pub(crate) fn cli(broker: &Broker, line: &str) -> String {
     run_ok(broker, &line.split(' ').collect::<Vec<_>>(), b"")
 }
 
-/// Whether `consume` with these arguments eventually prints exactly `expected`. An attempt fails if
-/// retention deletes records while it reads them.
-pub(crate) fn reads(broker: &Broker, arguments: &str, expected: &str) -> bool {
-    let line = format!("consume {arguments} --from-beginning");
-    eventually(|| {
-        let read = run(broker, &line.split(' ').collect::<Vec<_>>(), b"");
-        read.code == Some(0) && read.stdout == expected
-    })
+/// Runs a command like [`cli`], and again if retention deletes records while it reads them.
+pub(crate) fn cli_beside_retention(broker: &Broker, line: &str) -> String {
+    for _ in 0..20 {
+        let output = run(broker, &Vec::from_iter(line.split(' ')), b"");
+        if !output.stderr.contains("deleted before they could be read") {
+            assert_eq!(output.code, Some(0), "{line}: {}", output.stderr);
+            return output.stdout;
+        }
+    }
+    panic!("{line}: records were deleted during every attempt");
 }
 
 /// Asserts that a command line fails with this text in its error.

@@ -11,7 +11,7 @@ use thalweg_wire::messages::{
 };
 
 use super::{KEEP_ALL, dump, objects, stored, unpack};
-use crate::commands::{reads, run_ok};
+use crate::commands::run_ok;
 use crate::harness::{Broker, eventually};
 use crate::moving_clock::moving_clock;
 use crate::trio::{TestCluster, free_port};
@@ -56,6 +56,15 @@ fn start(nodes: &[Settings], day: u64, scratch: &Path) -> Vec<Broker> {
 
 pub(super) fn cli(node: &Broker, line: &str, input: &str) -> String {
     run_ok(node, &line.split(' ').collect::<Vec<_>>(), input.as_bytes())
+}
+
+/// Whether `consume` with these arguments eventually prints exactly `expected`.
+pub(super) fn reads(node: &Broker, arguments: &str, expected: &str) -> bool {
+    let line = format!("consume {arguments} --from-beginning");
+    eventually(|| {
+        let read = crate::commands::run(node, &line.split(' ').collect::<Vec<_>>(), b"");
+        read.code == Some(0) && read.stdout == expected
+    })
 }
 
 fn fill(nodes: &[Broker], sasl: u16) {

@@ -11,9 +11,8 @@ use thalweg_wire::messages::{
     StreamsGroupHeartbeatRequest,
 };
 
-use super::aging::{Settings, cli};
+use super::aging::{Settings, cli, reads};
 use crate::authorization::authenticate;
-use crate::commands::reads;
 use crate::harness::{Broker, eventually};
 use crate::module_cache;
 use crate::shares::{
