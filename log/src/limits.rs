@@ -38,6 +38,10 @@ pub const COPIED_READ_BYTES_MAX: u64 = 64 << 10;
 /// the device.
 pub const WRITE_BEHIND_BYTES: u32 = 512 << 10;
 
+/// The places within those 512 KiB at which the range writes of different logs end. They are 32 KiB
+/// apart, so that a write still fills a few large folios.
+pub(crate) const WRITE_PHASES: u64 = 16;
+
 /// The shortest range write whose write-back starts at once. Shorter ones wait for the checkpoint,
 /// because the device would get their last page again and again.
 pub(crate) const WRITE_BACK_BYTES_MIN: u64 = 64 << 10;
@@ -85,8 +89,13 @@ pub const UNSAVED_INDEX_ENTRIES_MAX: usize = 512;
 /// Batches remembered per producer to detect duplicates. A client has at most five in flight.
 pub const RECENT_BATCHES: usize = 5;
 
-/// Producer states stored in the manifest: 8 x 160 bytes. More are written to a snapshot file.
+/// Producer states that any log may store in the manifest: 8 x 160 bytes. An idle log with more
+/// has a snapshot file.
 pub const INLINE_PRODUCERS_MAX: usize = 8;
+
+/// The producer states that all busy logs with more than that may store in the manifest together:
+/// 8,192 x 146 bytes = 1.2 MB. A start reads up to eight times as much.
+pub const BUSY_PRODUCERS_MAX: usize = 8_192;
 
 /// Bytes appended since the last producer snapshot before a checkpoint writes another. The next
 /// start scans the batch headers in that range.
@@ -102,6 +111,14 @@ pub const BLOCK_BYTES_MAX: usize = 1280 << 10;
 
 /// Buffer size for small blocks, so that an idle node allocates no large buffer.
 pub const SMALL_BLOCK_BYTES: usize = 64 << 10;
+
+/// The buffers of written blocks that a journal keeps. More blocks are in flight only while writes
+/// are so slow that an allocation does not matter.
+pub(crate) const SPARE_BLOCKS_MAX: usize = 2;
+
+/// The slices in which a new chunk of the journal is filled with zeros: 256 KiB each, behind which a
+/// block waits for half a millisecond at 500 MB/s.
+pub(crate) const CHUNK_SLICES: u64 = 16;
 
 /// Blocks of the journal in flight: four of 64 KiB saturate a device of 1 GB/s at 230 us each; more
 /// only adds latency, and more to check after a crash.

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -70,8 +71,8 @@ enum SlowJob {
 }
 
 impl IoThreads {
-    /// Starts a thread for each journal block and bulk job that may be in flight, and five for the
-    /// other jobs. They live as long as the process.
+    /// Starts the threads for journal blocks and bulk jobs, and five for the other jobs.
+    /// They live as long as the process.
     pub(crate) fn start(done: &UnboundedSender<IoCompletion>) -> io::Result<Self> {
         let write_block = |job: BlockJob<RealDisk>| {
             let started = Instant::now();
@@ -241,37 +242,69 @@ fn remove_all(paths: &[PathBuf]) {
 /// job, only for it to block again.
 #[derive(Debug)]
 struct Queue<J> {
+    name: &'static str,
+    threads_max: usize,
+    perform: fn(J) -> IoCompletion,
+    done: UnboundedSender<IoCompletion>,
     jobs: Mutex<VecDeque<J>>,
     arrived: Condvar,
+    threads: AtomicUsize,
+    /// The jobs that are queued or running.
+    unfinished: AtomicUsize,
 }
 
 impl<J: Send + 'static> Queue<J> {
+    /// Starts up to two threads. The others start when a job needs them, so that most nodes never
+    /// have them.
     fn start(
-        name: &str,
-        threads: usize,
+        name: &'static str,
+        threads_max: usize,
         perform: fn(J) -> IoCompletion,
         done: &UnboundedSender<IoCompletion>,
     ) -> io::Result<Arc<Self>> {
         let queue = Arc::new(Self {
+            name,
+            threads_max,
+            perform,
+            done: done.clone(),
             jobs: Mutex::default(),
             arrived: Condvar::new(),
+            threads: AtomicUsize::new(0),
+            unfinished: AtomicUsize::new(0),
         });
-        for _ in 0..threads {
-            let (jobs, done) = (Arc::clone(&queue), done.clone());
-            thread::Builder::new()
-                .name(name.to_owned())
-                .spawn(move || while done.send(perform(jobs.take())).is_ok() {})?;
-        }
+        (0..threads_max.min(2)).try_for_each(|_| queue.add_thread())?;
         Ok(queue)
+    }
+
+    fn add_thread(self: &Arc<Self>) -> io::Result<()> {
+        let queue = Arc::clone(self);
+        thread::Builder::new()
+            .name(self.name.to_owned())
+            .spawn(move || {
+                loop {
+                    let finished = (queue.perform)(queue.take());
+                    queue.unfinished.fetch_sub(1, Ordering::Relaxed);
+                    if queue.done.send(finished).is_err() {
+                        return;
+                    }
+                }
+            })?;
+        self.threads.fetch_add(1, Ordering::Relaxed);
+        Ok(())
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<J>> {
         self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn put(&self, job: J) {
+    fn put(self: &Arc<Self>, job: J) {
+        let unfinished = self.unfinished.fetch_add(1, Ordering::Relaxed) + 1;
         self.lock().push_back(job);
         self.arrived.notify_one();
+        if self.threads.load(Ordering::Relaxed) < unfinished.min(self.threads_max) {
+            // Without another thread, the job waits for a running one.
+            let _waits = self.add_thread();
+        }
     }
 
     fn take(&self) -> J {

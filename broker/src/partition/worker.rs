@@ -110,6 +110,7 @@ async fn handle_io_completions(
             partitions.with_shard(|shard| match finished {
                 IoCompletion::Block(written, times) => {
                     partitions.metrics.journal.written(times);
+                    shard.block_took(written.0, times.written - times.started);
                     shard.block_written(written);
                     partitions.block_written.notify_one();
                 }

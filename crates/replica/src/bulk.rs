@@ -16,8 +16,11 @@ use thalweg_log::disk::Disk;
 use thalweg_log::partition::{BulkWrite, BulkWritten};
 use thalweg_model::{LogIndex, Now};
 
+use crate::bulk_threshold::BulkThreshold;
 use crate::group_commit::BlockAttachments;
-use crate::limits::{BULK_JOB_BYTES, BULK_JOBS_MAX, CACHED_RINGS_MAX, MISSED_BULK_WRITES_MAX};
+use crate::limits::{
+    BULK_JOB_BYTES, BULK_JOBS_MAX, CACHED_RINGS_MAX, MISSED_BULK_WRITES_MAX, WRITE_BEHIND_BYTES_MAX,
+};
 use crate::partition::{Replica, Role, Unwritten};
 use crate::{Effect, Shard};
 
@@ -43,6 +46,7 @@ pub(crate) struct BulkWrites<D: Disk> {
     missed: usize,
     /// The last checkpoint began for that reason.
     was_checkpoint_early: bool,
+    pub(crate) threshold: BulkThreshold,
 }
 
 impl<D: Disk> Default for BulkWrites<D> {
@@ -58,6 +62,7 @@ impl<D: Disk> Default for BulkWrites<D> {
             writers: BTreeSet::new(),
             missed: 0,
             was_checkpoint_early: false,
+            threshold: BulkThreshold::default(),
         }
     }
 }
@@ -67,6 +72,12 @@ impl<D: Disk> BulkWrites<D> {
     pub(crate) fn oldest_job(&self) -> Option<(u64, usize)> {
         let (&number, &bytes) = self.in_flight.first_key_value()?;
         Some((number, bytes))
+    }
+
+    /// Whether another job may start. Two always may, although write caching can make them large.
+    fn has_free_job(&self) -> bool {
+        let (jobs, bytes) = (self.in_flight.len(), self.in_flight.values().sum::<usize>());
+        jobs < 2 || jobs < BULK_JOBS_MAX && bytes + BULK_JOB_BYTES <= WRITE_BEHIND_BYTES_MAX
     }
 
     pub(crate) fn since_checkpoint(&self) -> u64 {
@@ -150,6 +161,20 @@ struct Backlog {
 }
 
 impl<D: Disk> Shard<D> {
+    /// The bytes of one replica in a group commit that make a bulk write; `None` if there are none.
+    pub(crate) fn bulk_bytes_min(&self) -> Option<usize> {
+        let configured = self.config.journal.bulk_bytes_min?;
+        Some(self.bulk.threshold.apply(configured))
+    }
+
+    pub(crate) fn review_bulk_threshold(&mut self, now: Now) {
+        // The simulator's blocks are as much smaller as its write-behind is.
+        let divisor = self.disk.thresholds().write_behind_divisor;
+        let full_block_bytes = self.config.journal.block_bytes_target / divisor;
+        let appended = self.write_behind.appended_bytes;
+        (self.bulk.threshold).advance(appended, full_block_bytes, now.tick);
+    }
+
     /// Begins a bulk write, if the replica has enough for one.
     pub(crate) fn plan_bulk(
         &mut self,
@@ -159,7 +184,7 @@ impl<D: Disk> Shard<D> {
     ) {
         let options = self.config.journal;
         let (Some(bytes_min), Some(replica)) =
-            (options.bulk_bytes_min, self.replicas.get_mut(&group))
+            (self.bulk_bytes_min(), self.replicas.get_mut(&group))
         else {
             return;
         };
@@ -182,7 +207,7 @@ impl<D: Disk> Shard<D> {
             self.bulk.missed = self.bulk.missed.saturating_add(1);
             return;
         }
-        if self.bulk.in_flight.len() >= BULK_JOBS_MAX {
+        if !self.bulk.has_free_job() {
             replica.bulk = BulkStep::Waiting;
             self.bulk.waiting.push(group);
             return;

@@ -76,6 +76,8 @@ struct CheckpointProgress {
     anchoring: Vec<GroupId>,
     /// Bytes of bulk writes that the journal had referenced when the checkpoint started.
     referenced_bytes: u64,
+    /// The further producer states of busy logs that the manifest takes.
+    producers_room: usize,
 }
 
 /// Partitions that are checkpointed together.
@@ -251,6 +253,7 @@ impl<D: Disk> Shard<D> {
             scope: Scope::NoPartition,
             anchoring: Vec::new(),
             referenced_bytes: self.bulk.checkpointed_bytes,
+            producers_room: 0,
         });
         self.checkpoint_part();
     }
@@ -265,8 +268,14 @@ impl<D: Disk> Shard<D> {
             scope: Scope::BulkWriters,
             anchoring: Vec::new(),
             referenced_bytes: self.bulk.referenced_bytes,
+            producers_room: self.producers_room(),
         });
         self.checkpoint_part();
+    }
+
+    fn producers_room(&self) -> usize {
+        let used = self.replicas.values().map(|it| it.log.busy_producers());
+        (self.disk.thresholds().busy_producers_max).saturating_sub(used.sum())
     }
 
     /// Begins a checkpoint, unless one has just failed.
@@ -318,6 +327,7 @@ impl<D: Disk> Shard<D> {
             scope: Scope::All,
             anchoring,
             referenced_bytes: self.bulk.referenced_bytes,
+            producers_room: self.producers_room(),
         });
         self.checkpoint_part();
     }
@@ -406,7 +416,10 @@ impl<D: Disk> Shard<D> {
             let Some(replica) = self.replicas.get_mut(&group) else {
                 continue;
             };
-            let (checkpoint, write) = match replica.log.checkpoint_with_write() {
+            let (checkpoint, write) = match replica
+                .log
+                .checkpoint_with_write(&mut progress.producers_room)
+            {
                 Ok(prepared) => prepared,
                 Err(error) => {
                     // The journal keeps its blocks, and the next checkpoint retries.
@@ -698,7 +711,9 @@ impl<D: Disk> Replica<D> {
     }
 
     fn is_changed(&self) -> bool {
-        self.log.is_changed() || self.saved_hard_state != Some(self.group.hard_state())
+        self.log.is_changed()
+            || self.log.busy_producers() > 0
+            || self.saved_hard_state != Some(self.group.hard_state())
     }
 
     fn manifest(&self, log: LogState) -> GroupManifest {

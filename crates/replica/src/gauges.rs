@@ -19,6 +19,8 @@ pub struct Gauges {
     pub journal_free_bytes: u64,
     /// Bytes that bulk writes have kept out of the journal since the shard was opened.
     pub bulk_bytes: u64,
+    /// Whether the bulk threshold is lowered, because the device's bandwidth is the limit.
+    pub is_bulk_threshold_lowered: bool,
     /// Fetches that wait.
     pub fetches_waiting: usize,
     /// Memory used by the tail cache.
@@ -75,6 +77,7 @@ impl<D: Disk> Shard<D> {
             journal_bytes: self.journal.capacity_bytes(),
             journal_free_bytes: self.journal.free_bytes(),
             bulk_bytes: self.bulk.referenced_bytes,
+            is_bulk_threshold_lowered: self.bulk.threshold.is_lowered(),
             fetches_waiting: self.waiters.len(),
             tail_bytes: self.tail_budget.bytes(),
             partitions: self.replicas.len(),

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::time::Duration;
 
 use thalweg_consensus::{Entry, HardState, Message, ReadRequest, ReadyNumber, Work};
 use thalweg_log::disk::Disk;
@@ -12,14 +13,16 @@ use thalweg_log::partition::{AppendError as LogAppendError, LogEntry};
 use thalweg_log::{GroupId, crc32c};
 use thalweg_model::batch::BatchHeader;
 use thalweg_model::defect::{self, Defect};
-use thalweg_model::{LogIndex, Now, Offset, Term};
+use thalweg_model::{LogIndex, Now, Offset, Term, Tick};
 
 use crate::block_job::{BlockJob, BlockWritten, SegmentSync};
 use crate::bulk::BulkStep;
 use crate::limits::{
     BLOCK_REPLICAS_MAX, BLOCKS_IN_FLIGHT_MAX, FIRST_RECORDS_WEIGHT, SECOND_BLOCK_BYTES_MIN,
+    USUAL_BLOCKS_IN_FLIGHT_MAX,
 };
 use crate::partition::{EntryEnd, Replica, Role, Unwritten};
+use crate::slow_syncs::{SlowSyncs, TimedBlock};
 use crate::{AppendError, Effect, Shard};
 
 /// The work that waits for a journal block, and the blocks that are being written.
@@ -32,6 +35,7 @@ pub(crate) struct GroupCommit {
     pending_bytes: usize,
     /// Whether the journal's newest block is empty, so that losing it would do no harm.
     last_block_is_empty: bool,
+    syncs: SlowSyncs,
 }
 
 impl Default for GroupCommit {
@@ -42,6 +46,7 @@ impl Default for GroupCommit {
             pending_bytes: 0,
             // The block written at open is empty.
             last_block_is_empty: true,
+            syncs: SlowSyncs::default(),
         }
     }
 }
@@ -74,10 +79,13 @@ impl GroupCommit {
     }
 
     /// Whether work is queued, and another block may start in addition to those in flight.
-    fn wants_block(&self) -> bool {
+    fn wants_block(&self, now: Tick) -> bool {
         let may_begin = match self.in_flight.len() {
             0 => true,
-            blocks => blocks < BLOCKS_IN_FLIGHT_MAX && self.pending_bytes >= SECOND_BLOCK_BYTES_MIN,
+            blocks if self.syncs.wants_overlap(now) => blocks < BLOCKS_IN_FLIGHT_MAX,
+            blocks => {
+                blocks < USUAL_BLOCKS_IN_FLIGHT_MAX && self.pending_bytes >= SECOND_BLOCK_BYTES_MIN
+            }
         };
         may_begin && !self.queue.is_empty()
     }
@@ -114,6 +122,9 @@ impl GroupCommit {
 #[derive(Debug)]
 struct InFlight {
     sequence: BlockSequence,
+    bytes: usize,
+    /// Another block was in flight when it started.
+    has_overlapped: bool,
     completions: Vec<Completion>,
 }
 
@@ -191,10 +202,11 @@ impl<D: Disk> Shard<D> {
     pub fn flush(&mut self, now: Now) {
         self.latest = now;
         self.health.is_journal_blocked = false;
+        self.review_bulk_threshold(now);
         self.resume_paused();
         self.cache_writes(now);
 
-        while self.group_commit.wants_block() && self.failed.is_none() {
+        while self.group_commit.wants_block(now.tick) && self.failed.is_none() {
             let Some(mut block) = self.journal.begin_block() else {
                 self.health.is_journal_blocked = true;
                 break;
@@ -268,6 +280,8 @@ impl<D: Disk> Shard<D> {
 
         self.group_commit.push_block(InFlight {
             sequence: write.sequence,
+            bytes: body.block_bytes(),
+            has_overlapped: !self.group_commit.in_flight.is_empty(),
             completions,
         });
         let disk = self.disk.clone();
@@ -322,6 +336,21 @@ impl<D: Disk> Shard<D> {
     pub(crate) fn is_writing_removed(&self) -> bool {
         let mut completions = self.group_commit.completions();
         completions.any(|completion| !self.replicas.contains_key(&completion.group))
+    }
+
+    /// Reports how long the write of a block took, before [`Self::block_written`]. The number of
+    /// blocks in flight and the bulk threshold follow these times.
+    pub fn block_took(&mut self, sequence: BlockSequence, elapsed: Duration) {
+        let mut in_flight = self.group_commit.in_flight.iter();
+        if let Some(block) = in_flight.find(|block| block.sequence == sequence) {
+            let block = TimedBlock {
+                bytes: block.bytes,
+                elapsed,
+                has_overlapped: block.has_overlapped,
+            };
+            self.group_commit.syncs.record(block, self.latest.tick);
+            self.bulk.threshold.record(block);
+        }
     }
 
     /// Handles a completed block write; [`Self::flush`] starts the next. An error is fatal: see
@@ -436,10 +465,12 @@ impl<D: Disk> Shard<D> {
     /// Counts the leader's entries that were appended to a follower's log towards write-behind.
     pub(crate) fn note_appends(&mut self, group: GroupId, attachments: &mut BlockAttachments<D>) {
         if !attachments.replicated.is_empty() {
+            let mut total = 0;
             for (end, bytes) in attachments.replicated.drain(..) {
                 self.write_behind.record(group, end, bytes);
+                total += bytes;
             }
-            self.check_write_behind(group);
+            self.on_log_grown(group, total);
         }
     }
 
@@ -519,7 +550,7 @@ impl<D: Disk> Shard<D> {
                 .expect("a leader that was not stepped takes proposals");
         }
 
-        self.check_write_behind(group);
+        self.on_log_grown(group, proposed);
         self.evict_tail();
     }
 

@@ -1,11 +1,32 @@
 //! The limits of this crate.
 
-/// Journal blocks in flight at once. Two keep the device busy while the next block is filled; more
-/// only makes blocks smaller. See also [`SECOND_BLOCK_BYTES_MIN`].
-pub const BLOCKS_IN_FLIGHT_MAX: usize = 2;
+use std::time::Duration;
 
-/// Pending bytes needed to start a block while another is in flight: one full block. Two small
-/// blocks cost a third more CPU time than one of their combined size, and waiting costs only one
+/// Journal blocks in flight at once, while syncs are slow. With syncs of 4 ms, an append then waits
+/// for a quarter of an earlier block at most.
+pub const BLOCKS_IN_FLIGHT_MAX: usize = thalweg_log::limits::BLOCKS_IN_FLIGHT_MAX;
+
+/// Journal blocks in flight otherwise. Two keep the device busy while the next block is filled; more
+/// only makes blocks smaller. See also [`SECOND_BLOCK_BYTES_MIN`].
+pub(crate) const USUAL_BLOCKS_IN_FLIGHT_MAX: usize = 2;
+
+/// The sync time from which blocks overlap. At 1 ms, overlapping gains nothing.
+pub(crate) const SLOW_SYNC: Duration = Duration::from_micros(1_500);
+
+/// A block's time counts as that of its sync only beyond what this rate explains: 125 MB/s, the
+/// bandwidth of a small cloud volume.
+pub(crate) const TRANSFER_BYTES_PER_MICROSECOND: u64 = 125;
+
+/// The recent blocks from which a property of the device is concluded, so that a few delayed ones
+/// change nothing.
+pub(crate) const SYNC_SAMPLES: usize = 15;
+
+/// The pause before blocks overlap again on a device that has written them one after the other. An
+/// attempt delays the appends of about 60 ms, which is less than a hundredth of them.
+pub(crate) const OVERLAP_RETRY_MS: u64 = 10_000;
+
+/// Pending bytes needed to start a block while another is in flight and syncs are fast: one full
+/// block. Two small blocks cost a third more CPU time than one of their combined size, and waiting costs only one
 /// write.
 pub const SECOND_BLOCK_BYTES_MIN: usize = 1 << 20;
 
@@ -32,6 +53,20 @@ pub const WRITE_BEHIND_BYTES_MAX: usize = 16 << 20;
 /// That limit for each replica, where it gives more. A partition's files then get about this much with
 /// each sync, so their partial blocks and metadata add less than half.
 pub(crate) const REPLICA_BUFFER_BYTES: usize = 32 << 10;
+
+/// A partition is busy if it gets this much of each [`WRITE_BEHIND_BYTES_MAX`] of records, which up to
+/// 256 can.
+pub(crate) const BUSY_REPLICA_BYTES_MIN: usize = 64 << 10;
+
+/// The write-behind budget for each busy partition, where that gives more: its longest range write.
+pub(crate) const BUSY_REPLICA_BUFFER_BYTES: usize = 640 << 10;
+
+/// The most that busy partitions get. A checkpoint writes their records after 96 MiB anyway, and a
+/// start after a crash reads those that were in memory from the journal.
+pub(crate) const BUSY_BUFFER_BYTES_MAX: usize = 64 << 20;
+
+/// No partition is busy after this long without records.
+pub(crate) const BUSY_FOR_MS: u64 = 500;
 
 /// Successive checkpoints that may leave out the partitions without bulk writes. A start has to look
 /// at the journal's rows for all of them.
@@ -89,11 +124,26 @@ pub const COMPACTION_RETRY_MS: u64 = 10 * 60 * 1000;
 /// The descriptors up to which files get a larger share of `ulimit -n`.
 pub const OPEN_FILES_MAX: usize = thalweg_log::limits::OPEN_FILES_MAX;
 
-/// Concurrent bulk jobs: one copies while the device works for the other.
-pub const BULK_JOBS_MAX: usize = 2;
+/// Concurrent bulk jobs: some copy while the device works for the others. A third or a fourth starts
+/// only if all stay within [`WRITE_BEHIND_BYTES_MAX`].
+pub const BULK_JOBS_MAX: usize = 4;
 
-/// Bytes that fill a bulk job. All jobs together stay within [`WRITE_BEHIND_BYTES_MAX`].
+/// Bytes that fill a bulk job.
 pub const BULK_JOB_BYTES: usize = 6 << 20;
+
+/// Divides the bulk threshold while the device's bandwidth is the limit: 32 KiB by default, which
+/// doubles the number of writes of ordinary producers.
+pub(crate) const BULK_THRESHOLD_DIVISOR: usize = 6;
+
+/// The period over which the rate with one bulk threshold is measured. It has several checkpoints.
+pub(crate) const BULK_PERIOD_MS: u64 = 1_000;
+
+/// The most periods after which the other bulk threshold is tried again.
+pub(crate) const BULK_PERIODS_MAX: u32 = 64;
+
+/// A journal that writes faster than this, 500 MB/s, leaves the bulk threshold alone. The CPU time
+/// of further syncs would cost more than their bandwidth saves.
+pub(crate) const AMPLE_BYTES_PER_MICROSECOND: u64 = 500;
 
 /// How often the journal takes records that would have made a bulk write, had their log been
 /// anchored, before a checkpoint begins early: after 6 to 32 MiB with the defaults.

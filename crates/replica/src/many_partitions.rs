@@ -7,12 +7,15 @@
 use thalweg_log::disk::Disk;
 
 use crate::Shard;
-use crate::limits::{REPLICA_BUFFER_BYTES, WRITE_BEHIND_BYTES_MAX};
+use crate::limits::{
+    BUSY_BUFFER_BYTES_MAX, BUSY_REPLICA_BUFFER_BYTES, REPLICA_BUFFER_BYTES, WRITE_BEHIND_BYTES_MAX,
+};
 
 /// The memory that write-behind may use.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BufferLimits {
     per_replica: usize,
+    per_busy_replica: usize,
     total: usize,
     /// A new partition may get its directory later.
     defers_files: bool,
@@ -22,9 +25,18 @@ impl Default for BufferLimits {
     fn default() -> Self {
         Self {
             per_replica: REPLICA_BUFFER_BYTES,
+            per_busy_replica: BUSY_REPLICA_BUFFER_BYTES,
             total: WRITE_BEHIND_BYTES_MAX,
             defers_files: true,
         }
+    }
+}
+
+impl BufferLimits {
+    /// The write-behind budget for so many busy partitions.
+    pub(crate) fn for_busy(self, partitions: usize) -> usize {
+        let wanted = partitions.saturating_mul(self.per_busy_replica);
+        wanted.min(self.total).min(BUSY_BUFFER_BYTES_MAX)
     }
 }
 
@@ -32,7 +44,7 @@ impl Default for BufferLimits {
 const BUDGETS_PER_CHECKPOINT: usize = 6;
 
 impl<D: Disk> Shard<D> {
-    /// Lets write-behind use up to `total` bytes of memory if there are many replicas.
+    /// Lets write-behind use up to `total` bytes of memory if many replicas exist or are busy.
     pub fn allow_write_behind(&mut self, total: usize) {
         self.buffer_limits.total = total;
     }
@@ -52,8 +64,13 @@ impl<D: Disk> Shard<D> {
         self.buffer_limits.per_replica = bytes;
     }
 
-    /// The write-behind budget, before the simulator divides it.
-    pub(crate) fn write_behind_bytes_max(&self) -> usize {
+    /// Changes the budget for each busy replica, for the same reason.
+    pub fn set_buffer_per_busy_replica(&mut self, bytes: usize) {
+        self.buffer_limits.per_busy_replica = bytes;
+    }
+
+    /// The write-behind budget for the number of replicas, before the simulator divides it.
+    pub(crate) fn budget_for_replicas(&self) -> usize {
         let BufferLimits {
             per_replica, total, ..
         } = self.buffer_limits;
@@ -62,13 +79,13 @@ impl<D: Disk> Shard<D> {
     }
 
     pub(crate) fn has_many_partitions(&self) -> bool {
-        self.write_behind_bytes_max() > WRITE_BEHIND_BYTES_MAX
+        self.budget_for_replicas() > WRITE_BEHIND_BYTES_MAX
     }
 
     /// Makes the journal hold about as much between two checkpoints as write-behind does.
     pub(crate) fn scale_journal(&mut self) {
         let options = self.config.journal;
-        let budgets = self.write_behind_bytes_max() / WRITE_BEHIND_BYTES_MAX;
+        let budgets = self.budget_for_replicas() / WRITE_BEHIND_BYTES_MAX;
         let factor = (budgets / BUDGETS_PER_CHECKPOINT).max(1) as u64;
         // Each chunk stays open.
         let chunks_max = self.disk.thresholds().journal_chunks_max() as u64;

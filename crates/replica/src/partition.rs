@@ -14,6 +14,7 @@ use thalweg_model::{
 };
 
 use crate::bulk::BulkStep;
+use crate::busy_partitions::RoundShare;
 use crate::corrupt::Corruption;
 use crate::in_sync::InSync;
 use crate::inherited_log::Inheritance;
@@ -224,6 +225,7 @@ pub(crate) struct Replica<D: Disk> {
     pub(crate) unwritten: VecDeque<Unwritten>,
     pub(crate) large: LargeEntries<D>,
     pub(crate) bulk: BulkStep,
+    pub(crate) round_share: RoundShare,
     /// The entries up to this one are durable in their segments, as a bulk write has shown.
     pub(crate) synced_to: LogIndex,
     /// Set if its topic has write caching.
@@ -365,6 +367,7 @@ impl<D: Disk> Replica<D> {
             unwritten: VecDeque::new(),
             large: LargeEntries::above(inline_bytes_max),
             bulk: BulkStep::None,
+            round_share: RoundShare::default(),
             synced_to: LogIndex(0),
             cache_limits: None,
             last_cached: (Term(0), LogIndex(0)),

@@ -432,6 +432,7 @@ impl<D: Disk> Shard<D> {
         deadlines
             .chain(throttle)
             .chain(self.pacing.deadline())
+            .chain(self.write_behind.deadline())
             .min()
     }
 
@@ -444,5 +445,6 @@ impl<D: Disk> Shard<D> {
         self.tick_groups(now);
         self.announce_due_commits(now);
         self.start_throttled_reads(now.tick);
+        self.shrink_write_behind(now.tick);
     }
 }

@@ -11,8 +11,9 @@ use thalweg_log::GroupId;
 use thalweg_log::disk::Disk;
 use thalweg_log::partition::RangeWrite;
 use thalweg_log::write_cache::{CacheWrite, CacheWritten};
-use thalweg_model::{Now, Offset};
+use thalweg_model::{Now, Offset, Tick};
 
+use crate::busy_partitions::BusyPartitions;
 use crate::limits::{RANGES_PER_JOB_MAX, WRITE_BEHIND_LATE_BYTES_MAX};
 use crate::{Effect, Shard};
 
@@ -32,6 +33,9 @@ pub(crate) struct WriteBehind {
     in_flight: bool,
     /// How many jobs were started.
     jobs: u64,
+    busy: BusyPartitions,
+    /// Bytes that were appended to logs since the shard was opened.
+    pub(crate) appended_bytes: u64,
 }
 
 #[derive(Debug, Default)]
@@ -65,6 +69,12 @@ impl WriteBehind {
     /// Records an entry that was appended to a log.
     pub(crate) fn record(&mut self, group: GroupId, end: Offset, bytes: usize) {
         self.entries.push(Entry { group, end, bytes });
+        self.appended_bytes += bytes as u64;
+    }
+
+    /// When [`Shard::shrink_write_behind`] has something to do.
+    pub(crate) fn deadline(&self) -> Option<Tick> {
+        self.busy.idle_at()
     }
 
     /// The number of the job for which appends wait, if any do.
@@ -114,9 +124,39 @@ impl<D: Disk> RangeWriteJob<D> {
 }
 
 impl<D: Disk> Shard<D> {
+    /// Call after `bytes` were appended to a log and recorded. The log may now be busy, and may have
+    /// a range to write.
+    pub(crate) fn on_log_grown(&mut self, group: GroupId, bytes: usize) {
+        if let Some(replica) = self.replicas.get_mut(&group) {
+            let bytes = bytes.saturating_mul(self.disk.thresholds().write_behind_divisor);
+            let budget_of = |busy| self.buffer_limits.for_busy(busy);
+            let share = &mut replica.round_share;
+            (self.write_behind.busy).record(share, bytes, budget_of, self.latest.tick);
+        }
+        self.check_write_behind(group);
+    }
+
+    /// Gives the memory of busy partitions back once the shard is idle.
+    pub(crate) fn shrink_write_behind(&mut self, now: Tick) {
+        if self.write_behind.busy.end_if_idle(now) {
+            let _reported_by_the_next_append = self.write_oldest();
+            self.write_behind.entries.queue.shrink_to_fit();
+            self.submit_range_writes();
+        }
+    }
+
+    /// Where a log's range writes end. Consecutive groups are far apart, and the seed keeps the
+    /// replicas of a partition from writing together.
+    fn write_phase(&self, group: GroupId) -> u64 {
+        group.0.wrapping_mul(7).wrapping_add(self.config.seed)
+    }
+
     /// Has the oldest entries written to their segments, if too many are in memory.
     pub(crate) fn write_oldest(&mut self) -> io::Result<()> {
-        let bytes_max = self.write_behind_bytes_max() / self.disk.thresholds().write_behind_divisor;
+        let budget = self
+            .budget_for_replicas()
+            .max(self.write_behind.busy.budget());
+        let bytes_max = budget / self.disk.thresholds().write_behind_divisor;
         if self.write_behind.entries.bytes > bytes_max {
             // Writing more than the excess makes a job worth its handoff.
             let surplus = (bytes_max / 8).min(WRITE_BEHIND_LATE_BYTES_MAX / 4);
@@ -189,7 +229,7 @@ impl<D: Disk> Shard<D> {
     /// Marks the group's log as ready if it has a range to write.
     pub(crate) fn check_write_behind(&mut self, group: GroupId) {
         if let Some(replica) = self.replicas.get(&group)
-            && replica.log.wants_range_write()
+            && replica.log.wants_range_write(self.write_phase(group))
         {
             self.write_behind.ready.insert(group);
         }
@@ -207,13 +247,13 @@ impl<D: Disk> Shard<D> {
             let Some(group) = due.or_else(|| self.write_behind.ready.pop_first()) else {
                 break;
             };
+            let phase = self.write_phase(group);
             let Some(replica) = self.replicas.get_mut(&group) else {
                 continue;
             };
             let write = match due {
                 Some(_) => replica.log.write_to_end(),
-                None if replica.log.wants_range_write() => replica.log.range_write(),
-                None => Ok(None),
+                None => replica.log.range_write(phase),
             };
             match write {
                 Ok(range) => ranges.extend(range.map(|range| (group, range))),

@@ -67,6 +67,10 @@ pub struct Outcome {
     pub remote_reads: u64,
     /// Bytes that were synced in their segments, and only referred to by a journal.
     pub bulk_bytes: u64,
+    /// Journal blocks that were written while more than two were in flight.
+    pub crowded_blocks: u64,
+    /// Journal blocks that were written while the bulk threshold was lowered.
+    pub lowered_blocks: u64,
     /// Reassignments that the balancer has started.
     pub balancer_moves: usize,
     /// The trace. Empty unless [`Plan::traced`] was set.
@@ -118,6 +122,8 @@ pub(crate) fn outcome(world: World, result: Result<(), Violation>) -> Outcome {
         batches_given_up: world.elections.batches_lost,
         remote_reads: world.bucket.reads,
         bulk_bytes: world.nodes.iter().map(SimNode::bulk_bytes).sum(),
+        crowded_blocks: world.nodes.iter().map(|node| node.crowded_blocks).sum(),
+        lowered_blocks: world.nodes.iter().map(|node| node.lowered_blocks).sum(),
         balancer_moves: world.balancing.moves,
         trace: world.trace,
     }

@@ -100,6 +100,8 @@ pub(crate) struct Swarm {
     pub(crate) production: bool,
     /// The run is a drill, which has correct clocks and checks of its own.
     pub(crate) is_drill: bool,
+    /// Nodes report slow syncs at every other start, so that their journal blocks overlap.
+    pub(crate) slow_syncs: bool,
     /// Nodes are restarted from older copies of their disks.
     pub(crate) stale_disks: bool,
     /// Disks hang, or are short of space, for many seconds.
@@ -167,6 +169,7 @@ impl Swarm {
             self.log = thresholds::draw_log(random, &self.log);
             self.tail_bytes_max >>= random.below(16);
             self.busy_nodes = self.pauses;
+            self.slow_syncs = true;
         }
     }
 
@@ -248,6 +251,7 @@ impl Swarm {
             pairs: false,
             production: false,
             is_drill: false,
+            slow_syncs: false,
             stale_disks: false,
             degraded_disks: false,
             flips: false,

@@ -17,14 +17,18 @@ fn lowered<T: TryFrom<u64> + Copy>(random: &mut Random, usual: T, low: u64, high
 /// Draws the thresholds that are constants in the broker.
 pub(crate) fn draw_storage(random: &mut Random) -> Thresholds {
     let usual = Thresholds::DEFAULT;
-    Thresholds {
+    let drawn = Thresholds {
         files_max: lowered(random, usual.files_max, 8, 48),
         inline_producers_max: lowered(random, usual.inline_producers_max, 0, 1),
-        producers_max: usual.producers_max,
         snapshot_interval_bytes: lowered(random, usual.snapshot_interval_bytes, 0, 1_000),
         unsaved_entries_max: lowered(random, usual.unsaved_entries_max, 0, 8),
         unsaved_index_entries_max: lowered(random, usual.unsaved_index_entries_max, 0, 4),
         write_behind_divisor: lowered(random, usual.write_behind_divisor, 64, 4_096),
+        ..usual
+    };
+    Thresholds {
+        busy_producers_max: usual.busy_producers_max / drawn.write_behind_divisor,
+        ..drawn
     }
 }
 

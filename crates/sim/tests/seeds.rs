@@ -175,6 +175,15 @@ fn records_that_are_synced_in_their_segments_survive_power_cuts() {
 }
 
 #[test]
+fn cluster_survives_overlapping_blocks_and_a_changing_bulk_threshold() {
+    search("nodes with slow syncs crash", [334], |number| {
+        // Only every third seed lowers the size from which a block counts as large.
+        let outcome = runs(Bulk, 3, 4).check(3 * number);
+        outcome.crowded_blocks > 0 && outcome.lowered_blocks > 0 && outcome.crashes > 0
+    });
+}
+
+#[test]
 fn cluster_survives_with_low_thresholds_and_few_file_descriptors() {
     // Only every third seed lowers the thresholds.
     for (seed, workload) in (1_002..).step_by(3).zip([Mixed, Contest, Compaction, Bulk]) {

@@ -3,8 +3,8 @@
 use rustix::process::{Resource, getrlimit};
 
 use crate::limits::{
-    CACHED_FILES_MAX, INLINE_PRODUCERS_MAX, OPEN_FILES_MAX, PRODUCERS_MAX, SNAPSHOT_INTERVAL_BYTES,
-    UNSAVED_ENTRIES_MAX, UNSAVED_INDEX_ENTRIES_MAX,
+    BUSY_PRODUCERS_MAX, CACHED_FILES_MAX, INLINE_PRODUCERS_MAX, OPEN_FILES_MAX, PRODUCERS_MAX,
+    SNAPSHOT_INTERVAL_BYTES, UNSAVED_ENTRIES_MAX, UNSAVED_INDEX_ENTRIES_MAX,
 };
 
 /// The thresholds of the logs on one disk. A real disk has the values of [`crate::limits`]. The
@@ -15,6 +15,8 @@ pub struct Thresholds {
     pub files_max: usize,
     /// See [`INLINE_PRODUCERS_MAX`].
     pub inline_producers_max: usize,
+    /// See [`BUSY_PRODUCERS_MAX`].
+    pub busy_producers_max: usize,
     /// The producer states of all logs, at which leaders refuse new producers.
     pub producers_max: usize,
     /// See [`SNAPSHOT_INTERVAL_BYTES`].
@@ -32,6 +34,7 @@ impl Thresholds {
     pub const DEFAULT: Self = Self {
         files_max: 4 * OPEN_FILES_MAX,
         inline_producers_max: INLINE_PRODUCERS_MAX,
+        busy_producers_max: BUSY_PRODUCERS_MAX,
         producers_max: PRODUCERS_MAX,
         snapshot_interval_bytes: SNAPSHOT_INTERVAL_BYTES,
         unsaved_entries_max: UNSAVED_ENTRIES_MAX,

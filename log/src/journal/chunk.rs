@@ -4,12 +4,14 @@
 //! costs only one device write.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use thalweg_model::defect::{self, Defect};
 
 use super::ShardId;
 use super::erase::erase;
+use crate::aligned::AlignedBuf;
 use crate::disk::{Disk, DiskFile, OpenMode};
 
 /// Number of a chunk file. Numbers are never reused.
@@ -30,11 +32,6 @@ impl ChunkId {
         let digits = name.to_str()?.strip_suffix(".journal")?;
         (digits.len() == 20).then_some(Self(digits.parse().ok()?))
     }
-}
-
-/// Whether a file name is that of a chunk that was never finished.
-pub(super) fn is_temp_file(name: &Path) -> bool {
-    name.extension().is_some_and(|extension| extension == "new")
 }
 
 /// A chunk, ready to be written.
@@ -66,22 +63,24 @@ impl<D: Disk> Chunk<D> {
     }
 }
 
-/// Zeros are written in pieces of this size.
-const PREWRITE_BYTES: usize = 1 << 20;
+/// The most zeros in one write.
+const PREWRITE_BYTES_MAX: usize = 1 << 20;
 
-/// Creates a chunk under a temporary name and renames it when it is complete.
+/// Creates a chunk at once.
 pub(super) fn create<D: Disk>(
     disk: &D,
     dir: &Path,
     id: ChunkId,
     bytes: u64,
 ) -> io::Result<Chunk<D>> {
-    let temp = id.temp_path(dir);
-    prewrite(disk, &temp, bytes).inspect_err(|_| {
-        // Best effort: the partial file takes space that other files may need.
-        disk.remove_file(&temp).ok();
-    })?;
-    let path = id.path(dir);
+    complete(disk, dir, id, 0..bytes)
+}
+
+/// Writes the last zeros of a chunk under its temporary name, and renames it.
+fn complete<D: Disk>(disk: &D, dir: &Path, id: ChunkId, rest: Range<u64>) -> io::Result<Chunk<D>> {
+    let (temp, path, bytes) = (id.temp_path(dir), id.path(dir), rest.end);
+    let synced = prewrite(disk, &temp, rest).and_then(|file| file.sync_data());
+    synced.inspect_err(|_| discard(disk, &temp))?;
     disk.rename(&temp, &path)?;
     if !defect::is_on(Defect::ChunkNameNotSynced) {
         disk.sync_dir(dir)?;
@@ -95,20 +94,30 @@ pub(super) fn create<D: Disk>(
     })
 }
 
-fn prewrite<D: Disk>(disk: &D, path: &Path, bytes: u64) -> io::Result<()> {
-    let file = disk.open(path, OpenMode::Create)?;
-    let zeros = vec![0; PREWRITE_BYTES];
-    let mut position = 0;
-    while position < bytes {
-        let remaining = usize::try_from(bytes - position).unwrap_or(usize::MAX);
-        let piece = &zeros[..remaining.min(PREWRITE_BYTES)];
-        file.write_all_at(piece, position)?;
-        position += u64::try_from(piece.len()).expect("a length fits 64 bits");
+/// Writes zeros past the page cache, where they would take memory and reach the device all at once.
+fn prewrite<D: Disk>(disk: &D, temp: &Path, range: Range<u64>) -> io::Result<D::File> {
+    let piece_bytes = |from: u64| {
+        let remaining = usize::try_from(range.end - from).unwrap_or(usize::MAX);
+        remaining.min(PREWRITE_BYTES_MAX)
+    };
+    let file = disk.open(temp, OpenMode::Direct)?;
+    if range.start == 0 && file.len()? > 0 {
+        file.set_len(0)?; // An earlier process has left it.
     }
-    file.sync_data()
+    let mut zeros = AlignedBuf::with_capacity(piece_bytes(range.start));
+    zeros.resize(piece_bytes(range.start));
+    for position in range.clone().step_by(PREWRITE_BYTES_MAX) {
+        file.write_all_at(&zeros[..piece_bytes(position)], position)?;
+    }
+    Ok(file)
 }
 
-/// A job for an I/O thread that prepares one chunk: it adds a new one, or erases a free one.
+/// Tries to remove a partial chunk, which takes space that other files may need.
+fn discard<D: Disk>(disk: &D, temp: &Path) {
+    disk.remove_file(temp).ok();
+}
+
+/// A job for an I/O thread that prepares one chunk: it fills a part of a new one, or erases a free one.
 #[derive(Debug)]
 pub struct GrowJob<D: Disk> {
     pub(super) disk: D,
@@ -117,9 +126,12 @@ pub struct GrowJob<D: Disk> {
     pub(super) task: Task,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) enum Task {
-    Create { bytes: u64 },
+    /// Writes zeros to this range of a new chunk, which is not its last.
+    Prewrite(Range<u64>),
+    /// Writes them to the rest, and makes the chunk durable.
+    Complete(Range<u64>),
     Erase(ShardId),
 }
 
@@ -135,7 +147,17 @@ impl<D: Disk> GrowJob<D> {
             task,
         } = self;
         let outcome = match task {
-            Task::Create { bytes } => Outcome::Created(create(&disk, &dir, id, bytes)),
+            Task::Prewrite(range) => {
+                let (temp, end) = (id.temp_path(&dir), range.end);
+                match prewrite(&disk, &temp, range) {
+                    Ok(_file) => Outcome::Prewritten(end),
+                    Err(error) => {
+                        discard(&disk, &temp);
+                        Outcome::Created(Err(error))
+                    }
+                }
+            }
+            Task::Complete(rest) => Outcome::Created(complete(&disk, &dir, id, rest)),
             Task::Erase(shard) => Outcome::Erased(erase(&disk, &id.path(&dir), shard)),
         };
         GrowResult { outcome }
@@ -150,6 +172,8 @@ pub struct GrowResult<D: Disk> {
 
 #[derive(Debug)]
 pub(super) enum Outcome<D: Disk> {
+    /// The new chunk has zeros up to this position.
+    Prewritten(u64),
     Created(io::Result<Chunk<D>>),
     Erased(io::Result<()>),
 }
@@ -159,7 +183,7 @@ impl<D: Disk> GrowResult<D> {
     #[must_use]
     pub fn task(&self) -> &'static str {
         match self.outcome {
-            Outcome::Created(_) => "grow",
+            Outcome::Prewritten(_) | Outcome::Created(_) => "grow",
             Outcome::Erased(_) => "erase old records",
         }
     }

@@ -11,7 +11,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
 
-use super::chunk::{Chunk, ChunkId, OldPayloads, is_temp_file};
+use super::chunk::{Chunk, ChunkId, OldPayloads};
 use super::repair::StartupRepair;
 use super::replay::ReplayedEntry;
 use super::ring::{Ring, UsedChunk};
@@ -61,7 +61,8 @@ struct Recovery<'a, D: Disk> {
     chain: Vec<(usize, Block)>,
 }
 
-/// Reads a journal directory. The only change is the removal of unfinished chunk files.
+/// Reads a journal directory, and changes nothing. An unfinished chunk has the number of the next
+/// one, so the journal overwrites it when it grows.
 pub(super) fn recover<D: Disk>(
     disk: &D,
     dir: &Path,
@@ -92,9 +93,7 @@ impl<'a, D: Disk> Recovery<'a, D> {
         let mut readers = Vec::new();
         for name in disk.list(dir).map_err(io_at(dir))? {
             let path = dir.join(&name);
-            if is_temp_file(&name) {
-                disk.remove_file(&path).map_err(io_at(&path))?;
-            } else if let Some(id) = ChunkId::from_name(&name) {
+            if let Some(id) = ChunkId::from_name(&name) {
                 let file = disk.open(&path, OpenMode::Read).map_err(io_at(&path))?;
                 readers.push(ChunkReader::new(id, path, file, shard)?);
             }

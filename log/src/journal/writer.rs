@@ -14,8 +14,8 @@ use super::replay::Replay;
 use super::ring::Ring;
 use super::{BlockSequence, JournalError, JournalOptions, ShardId};
 use crate::aligned::AlignedBuf;
-use crate::disk::Disk;
-use crate::limits::{CONFINED_BLOCK_BYTES_MIN, SMALL_BLOCK_BYTES};
+use crate::disk::{DIRECT_ALIGNMENT, Disk};
+use crate::limits::{CHUNK_SLICES, CONFINED_BLOCK_BYTES_MIN, SMALL_BLOCK_BYTES, SPARE_BLOCKS_MAX};
 
 /// The journal of one shard.
 ///
@@ -40,7 +40,18 @@ pub struct Journal<D: Disk> {
     spare: Vec<AlignedBuf>,
     spare_builder: Option<BlockBuilder>,
     next_chunk: ChunkId,
+    /// The bytes of that chunk which are filled with zeros.
+    prewritten: u64,
     growth: GrowthState,
+}
+
+/// The bytes of the next chunk that should have their zeros while the ring has `free` bytes. They
+/// keep pace with the blocks, so that the device gets no burst: with chunks of 4 MiB, the first
+/// 256 KiB are due below 6 MiB, the next 128 KiB later, and all at 4 MiB.
+fn prewritten_due(chunk_bytes: u64, free: u64) -> u64 {
+    let slice = (chunk_bytes / CHUNK_SLICES).next_multiple_of(DIRECT_ALIGNMENT as u64);
+    let lacking = (chunk_bytes + chunk_bytes / 2).saturating_sub(free);
+    (2 * lacking).next_multiple_of(slice).min(chunk_bytes)
 }
 
 fn io_at(path: &Path) -> impl FnOnce(io::Error) -> JournalError {
@@ -134,6 +145,7 @@ impl<D: Disk> Journal<D> {
             spare: Vec::new(),
             spare_builder: None,
             next_chunk,
+            prewritten: 0,
             growth: GrowthState::Idle,
         };
         Ok((journal, Replay { entries }))
@@ -344,7 +356,7 @@ impl<D: Disk> Journal<D> {
     /// Takes a block's buffer back.
     pub fn recycle(&mut self, mut buffer: AlignedBuf) {
         buffer.clear();
-        if self.spare.len() < self.options.depth {
+        if self.spare.len() < SPARE_BLOCKS_MAX {
             self.spare.push(buffer);
         } else if let Some(smallest) = self.spare.iter_mut().min_by_key(|spare| spare.capacity())
             && smallest.capacity() < buffer.capacity()
@@ -426,15 +438,15 @@ impl<D: Disk> Journal<D> {
         self.options.ring_bytes_max = ring_bytes_max;
     }
 
-    /// A job that adds a chunk, once less than a chunk and a half is free and the limit allows it.
+    /// A job that works on a new chunk, if the limit allows one and its next slice is due.
     #[must_use]
     pub fn wants_growth(&mut self) -> Option<GrowJob<D>> {
         let bytes = self.options.chunk_bytes;
-        let wanted = self.growth == GrowthState::Idle
-            && !self.is_unsettled()
-            && self.ring.free_bytes() < bytes + bytes / 2
-            && self.ring.capacity() + bytes <= self.options.ring_bytes_max;
-        if !wanted {
+        if self.growth != GrowthState::Idle || self.is_unsettled() {
+            return None;
+        }
+        let zeros = self.prewritten..prewritten_due(bytes, self.ring.free_bytes());
+        if zeros.is_empty() || self.ring.capacity() + bytes > self.options.ring_bytes_max {
             return None;
         }
         self.growth = GrowthState::Running;
@@ -444,7 +456,11 @@ impl<D: Disk> Journal<D> {
             // Only one job runs at a time, and the number advances only after the chunk exists, so
             // chunk numbers have no gaps.
             id: self.next_chunk,
-            task: Task::Create { bytes },
+            task: if zeros.end < bytes {
+                Task::Prewrite(zeros)
+            } else {
+                Task::Complete(zeros)
+            },
         })
     }
 
@@ -483,13 +499,20 @@ impl<D: Disk> Journal<D> {
                 self.ring.end_erasure(result.is_ok());
                 result
             }
+            Outcome::Prewritten(end) => {
+                self.prewritten = end;
+                self.growth = GrowthState::Idle;
+                Ok(())
+            }
             Outcome::Created(Ok(chunk)) => {
+                self.prewritten = 0;
                 self.next_chunk = ChunkId(self.next_chunk.0 + 1);
                 self.ring.add(chunk);
                 self.growth = GrowthState::Idle;
                 Ok(())
             }
             Outcome::Created(Err(error)) => {
+                self.prewritten = 0;
                 self.growth = GrowthState::Failed;
                 Err(error)
             }

@@ -328,6 +328,10 @@ pub(super) fn load(file: &Bytes, path: &Path) -> Result<Loaded, ManifestError> {
     }
     // A new file is renamed into place only after its first commit, so it cannot be empty.
     let sequence = last.ok_or_else(|| corrupt(0))?;
+    // A slice would keep the whole file in memory, which is up to eight times as large.
+    for group in records.groups.values_mut() {
+        *group = Bytes::copy_from_slice(group);
+    }
     let state = records.state().ok_or_else(unsupported)?;
     Ok(Loaded {
         records,

@@ -4,10 +4,8 @@
 use std::io;
 use std::path::PathBuf;
 
-use bytes::Bytes;
-
 use super::log::DirSync;
-use super::{AppendError, LogState, ObsoleteFile, PartitionLog, ProducerBase, RangeWrite};
+use super::{AppendError, LogState, ObsoleteFile, PartitionLog, RangeWrite};
 use crate::disk::{Disk, DiskFile};
 use crate::index::checksums_path;
 use crate::segment::{FileKind, Segment, SegmentId};
@@ -44,15 +42,21 @@ impl<D: Disk> PartitionLog<D> {
     /// # Errors
     /// The disk is full or failed. The log remains usable, but the journal must not be released.
     pub fn checkpoint(&mut self) -> Result<Checkpoint<D>, AppendError> {
-        Ok(self.checkpoint_to(Depth::Minimal)?.0)
+        Ok(self.checkpoint_to(Depth::Minimal, &mut 0)?.0)
     }
 
     /// As [`Self::checkpoint`], but leaves the writes to the caller if it can. They must succeed
     /// before the files are synced, and [`Self::collect_writes`] follows them.
     ///
+    /// `producers_room` is the number of further [busy producers](Self::busy_producers) that the
+    /// manifest takes, and is updated.
+    ///
     /// # Errors
     /// As [`Self::checkpoint`].
-    pub fn checkpoint_with_write(&mut self) -> Result<Prepared<D>, AppendError> {
+    pub fn checkpoint_with_write(
+        &mut self,
+        producers_room: &mut usize,
+    ) -> Result<Prepared<D>, AppendError> {
         // The files that exceed a part's descriptors are synced at once, which must follow the write.
         let files_max = self.files.disk().thresholds().checkpoint_files_max();
         let can_defer = self.takes_range_writes()
@@ -63,7 +67,7 @@ impl<D: Disk> PartitionLog<D> {
         } else {
             Depth::Minimal
         };
-        Ok(self.checkpoint_to(depth)?)
+        Ok(self.checkpoint_to(depth, producers_room)?)
     }
 
     /// Prepares the checkpoint for a clean shutdown, writing all indexes and producer states.
@@ -71,7 +75,7 @@ impl<D: Disk> PartitionLog<D> {
     /// # Errors
     /// As [`Self::checkpoint`].
     pub fn close(mut self) -> Result<Checkpoint<D>, AppendError> {
-        let (checkpoint, _) = self.checkpoint_to(Depth::Complete)?;
+        let (checkpoint, _) = self.checkpoint_to(Depth::Complete, &mut 0)?;
         self.files.close_all();
         Ok(checkpoint)
     }
@@ -150,21 +154,30 @@ impl<D: Disk> PartitionLog<D> {
         paths
     }
 
-    fn checkpoint_to(&mut self, depth: Depth) -> io::Result<Prepared<D>> {
+    fn checkpoint_to(
+        &mut self,
+        depth: Depth,
+        producers_room: &mut usize,
+    ) -> io::Result<Prepared<D>> {
         assert!(
             !self.recovering,
             "recovery ends before a checkpoint is taken"
         );
-        self.try_checkpoint(depth).inspect_err(|_failed| {
-            // The dirty flags were cleared, but no sync will follow.
-            self.dir_sync = self.dir_sync.min(DirSync::NewFiles);
-            for segment in &mut self.segments {
-                segment.mark_unsynced();
-            }
-        })
+        self.try_checkpoint(depth, producers_room)
+            .inspect_err(|_failed| {
+                // The dirty flags were cleared, but no sync will follow.
+                self.dir_sync = self.dir_sync.min(DirSync::NewFiles);
+                for segment in &mut self.segments {
+                    segment.mark_unsynced();
+                }
+            })
     }
 
-    fn try_checkpoint(&mut self, depth: Depth) -> io::Result<Prepared<D>> {
+    fn try_checkpoint(
+        &mut self,
+        depth: Depth,
+        producers_room: &mut usize,
+    ) -> io::Result<Prepared<D>> {
         self.create_deferred_files()?;
         if depth == Depth::Minimal || depth == Depth::Complete {
             self.write_out()?;
@@ -172,7 +185,11 @@ impl<D: Disk> PartitionLog<D> {
             // The segment that follows copied ones gets its file with its first write.
             self.files.file_to_write(active.id(), FileKind::Log)?;
         }
-        self.save_producers(depth)?;
+        if depth == Depth::Complete {
+            self.save_all_producers()?;
+        } else {
+            self.save_producers_if_due(producers_room)?;
+        }
 
         let last = self.segments.len().saturating_sub(1);
         let (mut written, mut indexes) = (Vec::new(), None);
@@ -296,41 +313,6 @@ impl<D: Disk> PartitionLog<D> {
             tier: self.tier_state(),
             mirroring: self.mirroring,
         }
-    }
-
-    /// Saves the producer states as of the log end.
-    pub(super) fn save_all_producers(&mut self) -> io::Result<()> {
-        self.save_producers(Depth::Complete)
-    }
-
-    fn save_producers(&mut self, depth: Depth) -> io::Result<()> {
-        let (at, thresholds) = (self.next_offset, *self.files.disk().thresholds());
-        if !self.producers.take_changed() && self.producer_base.at == at {
-            return Ok(());
-        }
-        if self.producers.is_empty() {
-            let inline = Some(Bytes::new());
-            self.rebase_producers(ProducerBase { at, inline });
-        } else if self.producers.len() <= thresholds.inline_producers_max {
-            let inline = Some(Bytes::from(self.producers.to_snapshot()));
-            self.rebase_producers(ProducerBase { at, inline });
-        } else if depth == Depth::Complete
-            || self.bytes_since_snapshot()? >= thresholds.snapshot_interval_bytes
-        {
-            self.write_snapshot(at)?;
-            self.rebase_producers(ProducerBase { at, inline: None });
-        }
-        Ok(())
-    }
-
-    /// Bytes that the next start would scan to rebuild the producer states.
-    fn bytes_since_snapshot(&self) -> io::Result<u64> {
-        let Some(at) = self.segment_of(self.producer_base.at) else {
-            return Ok(0);
-        };
-        let from = self.segments[at].find(&self.files, self.producer_base.at)?;
-        let later: u64 = self.segments[at + 1..].iter().map(|s| s.bytes).sum();
-        Ok(self.segments[at].bytes - from.position + later)
     }
 }
 

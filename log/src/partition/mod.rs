@@ -29,6 +29,7 @@ mod removal;
 mod replay_filter;
 mod retention;
 mod roll;
+mod saved_producers;
 mod scrub;
 mod snapshots;
 mod state;

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 use super::PartitionLog;
 use super::pending_write::PendingWrite;
 use crate::disk::{DIRECT_ALIGNMENT, Disk, DiskFile};
-use crate::limits::{RESERVED_BYTES_MAX, RESERVED_FROM_BYTES, WRITE_BACK_BYTES_MIN};
+use crate::limits::{RESERVED_BYTES_MAX, RESERVED_FROM_BYTES, WRITE_BACK_BYTES_MIN, WRITE_PHASES};
 use crate::segment::{FileKind, IndexAppends};
 
 /// A write of buffered bytes to the active segment.
@@ -68,33 +68,43 @@ impl<D: Disk> PartitionLog<D> {
         !self.write_behind.failed && !self.files.disk().is_short_of_files()
     }
 
-    /// Whether enough bytes are buffered for a range write.
+    /// Whether enough bytes are buffered for a range write. Logs with different values of `phase`
+    /// are ready at different times, even if they grow in step.
     #[must_use]
-    pub fn wants_range_write(&self) -> bool {
-        let waiting = self.waiting_bytes();
-        waiting > 0 && waiting >= u64::from(self.config.write_behind_bytes)
+    pub fn wants_range_write(&self, phase: u64) -> bool {
+        self.range_end(phase).is_some()
+    }
+
+    /// Where a range write would end now. The ends are `write_behind_bytes` apart, and `phase`
+    /// shifts them: they are at 512 KiB, 1,024 KiB and so on for phase 0, and at 224 KiB, 736 KiB
+    /// and so on for phase 7. They do not depend on where the last write has ended, because a
+    /// checkpoint writes the ends of all logs at the same time.
+    fn range_end(&self, phase: u64) -> Option<u64> {
+        let (target, waiting) = (
+            u64::from(self.config.write_behind_bytes),
+            self.waiting_bytes(),
+        );
+        // A short range is left to the next write.
+        let bytes_min = (target / 4).max(1);
+        if waiting < bytes_min {
+            return None;
+        }
+        let blocks = (target / BLOCK).max(1);
+        let shift = blocks * (phase % WRITE_PHASES) / WRITE_PHASES * BLOCK;
+        let step = blocks * BLOCK;
+        let end = self.active_bytes().checked_sub(shift)? / step * step + shift;
+        (end >= self.file_end() + bytes_min).then_some(end)
     }
 
     /// Prepares a write of the buffered bytes up to a block boundary; [`Self::collect_writes`]
-    /// follows it. `None` if there is nothing to write or a write is in flight. If file descriptors
+    /// follows it. `None` unless the log [wants one](Self::wants_range_write). If file descriptors
     /// are short, this call writes the bytes itself.
     ///
     /// # Errors
     /// The segment's file cannot be opened or written.
-    pub fn range_write(&mut self) -> io::Result<Option<RangeWrite<D>>> {
-        let target_bytes = u64::from(self.config.write_behind_bytes);
-        // End a long range at a multiple of the target size, to avoid an extra write for the
-        // remainder.
-        let step = if self.write_behind.bytes >= target_bytes {
-            (target_bytes / BLOCK * BLOCK).max(BLOCK)
-        } else {
-            BLOCK
-        };
-        let end = self.active_bytes() / step * step;
-        if self.waiting_bytes() == 0 || end <= self.file_end() {
-            return Ok(None);
-        }
-        self.write_until(end)
+    pub fn range_write(&mut self, phase: u64) -> io::Result<Option<RangeWrite<D>>> {
+        let end = self.range_end(phase);
+        end.map_or(Ok(None), |end| self.write_until(end))
     }
 
     /// As [`Self::range_write`], but up to the log end, and also while other writes are in flight.

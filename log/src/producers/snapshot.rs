@@ -66,6 +66,12 @@ impl ProducerStates {
         seal(encode_kafka_part(&producers))
     }
 
+    /// The number of producers that a snapshot claims to have; 0 if it is empty.
+    pub(crate) fn count_in_snapshot(bytes: &[u8]) -> usize {
+        let count = Reader(bytes.get(CHECKED_FROM..).unwrap_or_default()).count();
+        count.map_or(0, |count| count as usize)
+    }
+
     /// Reads a snapshot.
     ///
     /// # Errors

@@ -110,7 +110,7 @@ const OWN: &[OwnSetting] = &[
     OwnSetting {
         name: resources::BULK_BYTES,
         default: "196608",
-        meaning: "Bytes of one partition in a group commit from which they are [written once](sizing.md#disk), to their segment and not to the journal too. A lower value saves bandwidth, and costs syncs and CPU time. `0` turns it off.",
+        meaning: "Bytes of one partition in a group commit from which they are [written once](sizing.md#disk), to their segment and not to the journal too. A lower value saves bandwidth, and costs syncs and CPU time. The node uses a sixth of it while the bandwidth of its disk is the limit. `0` turns it off.",
     },
     OwnSetting {
         name: resources::FREE_BYTES,

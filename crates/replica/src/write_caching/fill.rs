@@ -88,7 +88,8 @@ impl<D: Disk> Shard<D> {
         let is_in_file = replica.may_bypass_journal()
             && replica.log.takes_bulk()
             && replica.log.takes_range_writes()
-            && (self.config.journal.bulk_bytes_min)
+            && self
+                .bulk_bytes_min()
                 .is_some_and(|min| replica.has_bulk_backlog(min));
         let is_too_far_ahead = replica.in_file_bytes >= CACHED_IN_FILE_BYTES_MAX
             || job.unsynced_bytes >= CACHED_BYTES_MAX

@@ -1,6 +1,7 @@
 //! The node's simulated I/O threads: a job runs when its disk delay has elapsed.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use thalweg_log::disk::{Disk, SimDisk};
 use thalweg_log::journal::GrowJob;
@@ -16,6 +17,10 @@ use super::SimNode;
 /// Memory for the keys of a compaction pass. It is so small that some passes do not cover the whole
 /// log.
 const KEY_BYTES_MAX: usize = 4 << 10;
+
+/// What some nodes report as the time of each journal block, whatever the simulated delay was. Their
+/// blocks then overlap, and under load their journal counts as saturated.
+const SLOW_BLOCK_TIME: Duration = Duration::from_millis(50);
 
 /// Work for an I/O thread.
 #[derive(Debug)]
@@ -78,6 +83,7 @@ impl SimNode {
             self.perform(earlier, at);
         }
         let now = self.clock(at);
+        let has_slow_syncs = self.has_slow_syncs();
         let Some(running) = &mut self.running else {
             return;
         };
@@ -94,7 +100,16 @@ impl SimNode {
             }
         };
         match job {
-            Job::Block(job) => running.shard.block_written(job.perform()),
+            Job::Block(job) => {
+                let written = job.perform();
+                if has_slow_syncs {
+                    let gauges = running.shard.gauges();
+                    self.crowded_blocks += u64::from(gauges.blocks_in_flight > 2);
+                    self.lowered_blocks += u64::from(gauges.is_bulk_threshold_lowered);
+                    running.shard.block_took(written.0, SLOW_BLOCK_TIME);
+                }
+                running.shard.block_written(written);
+            }
             Job::Bulk(job) => finish(JobResult::Bulk(job.perform())),
             Job::RangeWrite(job) => finish(JobResult::Ranges {
                 is_caching: job.is_caching(),
@@ -113,6 +128,11 @@ impl SimNode {
             }
             Job::RemoveLog(removal) => running.shard.log_removed(removal.perform()),
         }
+    }
+
+    /// Every other start of a node has slow syncs, and neighbouring nodes take turns.
+    fn has_slow_syncs(&self) -> bool {
+        self.may_sync_slowly && (self.id.0 % 2 == 0) == self.incarnation.is_multiple_of(2)
     }
 
     /// The pending removals of files that precede a log's removal, with which they share a thread.

@@ -181,6 +181,12 @@ pub(crate) struct SimNode {
     contacts_before: Contacts,
     /// The part of [`Self::bulk_bytes`] from earlier incarnations.
     bulk_bytes_before: u64,
+    /// Whether some of its starts have slow syncs.
+    may_sync_slowly: bool,
+    /// Journal blocks that were written while more than two were in flight.
+    pub(crate) crowded_blocks: u64,
+    /// Journal blocks that were written while the bulk threshold was lowered.
+    pub(crate) lowered_blocks: u64,
     running: Option<Running>,
 }
 
@@ -265,6 +271,9 @@ impl SimNode {
             tail_bytes_max: swarm.tail_bytes_max,
             serves_only_from_leaders: swarm.serves_only_from_leaders,
             bulk_bytes_before: 0,
+            may_sync_slowly: swarm.slow_syncs,
+            crowded_blocks: 0,
+            lowered_blocks: 0,
             running: None,
         }
     }
@@ -394,6 +403,10 @@ impl SimNode {
             // The node behaves as if it had 6,000 replicas.
             shard.allow_write_behind(12 * WRITE_BEHIND_BYTES_MAX);
             shard.set_buffer_per_replica(usize::MAX);
+        } else if self.id.0 % 4 == 3 {
+            // Each of its busy partitions counts as 25.
+            shard.allow_write_behind(4 * WRITE_BEHIND_BYTES_MAX);
+            shard.set_buffer_per_busy_replica(WRITE_BEHIND_BYTES_MAX);
         }
         Ok(shard)
     }

@@ -156,7 +156,7 @@ fn a_given_up_node_is_not_elected_after_a_revert_that_no_witness_has_proven() {
 
 #[test]
 fn a_recovery_reuses_no_replica_id_of_the_history_that_it_discards() {
-    let seeds = [750_001_260, 750_001_413];
+    let seeds = [750_001_260, 750_001_413, 750_001_527];
     search("a recovery chooses a history", seeds, |seed| {
         let outcome = run_drill(seed, true).outcome;
         assert_eq!(outcome.violation, None, "seed {seed}");

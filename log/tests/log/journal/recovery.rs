@@ -6,7 +6,8 @@ use bytes::Bytes;
 use thalweg_log::GroupId;
 use thalweg_log::disk::{Disk, DiskFile, OpenMode};
 use thalweg_log::journal::{
-    BlockSequence, EntryKind, HardState, Journal, JournalEntry, JournalError, Payload, ShardId,
+    BlockSequence, EntryKind, HardState, Journal, JournalEntry, JournalError, JournalOptions,
+    Payload, ShardId,
 };
 use thalweg_model::{LogIndex, ReplicaId, Term};
 
@@ -48,6 +49,8 @@ on_both_disks! {
                 journal.grown(job.perform()).unwrap();
             }
         }
+        // Each block records the number of chunks.
+        write(&mut journal, 5, 100);
         drop(journal);
         let files = disk.list(&home.join("journal")).unwrap().len();
         assert!(files > 2, "the ring has grown");
@@ -63,7 +66,7 @@ on_both_disks! {
         }
 
         let (_, replay) = open_at(disk, home).unwrap();
-        assert_eq!(indexes(&replay), [0, 1, 2, 3, 4]);
+        assert_eq!(indexes(&replay), [0, 1, 2, 3, 4, 5]);
     }
 
     fn every_entry_kind_is_replayed_with_its_payload(disk, home) {
@@ -173,6 +176,48 @@ on_both_disks! {
         assert_eq!(disk.list(&home.join("journal")).unwrap().len(), 6);
         let (_, replay) = open_at(disk, home).unwrap();
         assert_eq!(indexes(&replay), (0..written).collect::<Vec<_>>());
+    }
+
+    fn a_new_chunk_gets_its_zeros_in_step_with_the_blocks(disk, home) {
+        let (dir, options) = (home.join("journal"), JournalOptions::default());
+        let open = || Journal::open(disk, &dir, shard(), BlockSequence::START, options).unwrap();
+        let zeros = || {
+            let file = disk.open(&dir.join(format!("{:020}.new", 2)), OpenMode::Read);
+            file.map_or(0, |file| file.len().unwrap())
+        };
+        let (mut journal, _) = open();
+        let mut index = 0;
+        while journal.capacity_bytes() == 2 * options.chunk_bytes {
+            write(&mut journal, index, 60_000);
+            index += 1;
+            let before = zeros();
+            if let Some(job) = journal.wants_growth() {
+                journal.grown(job.perform()).unwrap();
+            }
+            assert!(zeros() <= before + (256 << 10));
+            assert!(journal.free_bytes() > options.chunk_bytes);
+        }
+
+        // After a restart, the unfinished chunk is begun again.
+        for _ in 0..3 {
+            write(&mut journal, index, 1_000_000);
+            index += 1;
+        }
+        let job = journal.wants_growth().unwrap();
+        journal.grown(job.perform()).unwrap();
+        assert_eq!(disk.list(&dir).unwrap().len(), 4);
+        drop(journal);
+        let (mut journal, replay) = open();
+        assert_eq!(indexes(&replay), Vec::from_iter(0..index));
+        assert_eq!(journal.capacity_bytes(), 3 * options.chunk_bytes);
+        for _ in 0..2 {
+            write(&mut journal, index, 1_000_000);
+            index += 1;
+        }
+        let job = journal.wants_growth().unwrap();
+        journal.grown(job.perform()).unwrap();
+        assert_eq!(journal.capacity_bytes(), 4 * options.chunk_bytes);
+        assert_eq!(disk.list(&dir).unwrap().len(), 4);
     }
 
     fn another_shards_journal_is_refused(disk, home) {

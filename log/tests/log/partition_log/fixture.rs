@@ -299,8 +299,8 @@ impl<D: Disk> Fixture<D> {
 
     /// Performs the pending range writes, as an I/O thread would.
     pub(crate) fn write_ranges(&mut self) {
-        while self.log.wants_range_write() {
-            let Some(range) = self.log.range_write().unwrap() else {
+        while self.log.wants_range_write(0) {
+            let Some(range) = self.log.range_write(0).unwrap() else {
                 return;
             };
             range.write_back();

@@ -77,8 +77,8 @@ on_both_disks! {
         for _ in 0..20 {
             log.append(vec![batch(&[1], 900)]);
         }
-        let late = log.log.range_write().unwrap().unwrap();
-        assert!(log.log.range_write().unwrap().is_none(), "one at a time");
+        let late = log.log.range_write(0).unwrap().unwrap();
+        assert!(log.log.range_write(0).unwrap().is_none(), "one at a time");
         log.log.truncate_to(index(2)).unwrap();
         log.append_in(2, vec![batch(&[7, 8], 500)]);
         log.log.write_out().unwrap();

@@ -1,12 +1,13 @@
 //! Bulk records are synced in their segment, and the journal only refers to them.
 
 use std::path::Path;
+use std::time::Duration;
 
 use thalweg_log::GroupId;
 use thalweg_log::disk::SimDisk;
 use thalweg_log::disk::sim::Fault;
 use thalweg_log::limits::BULK_BYTES_MIN;
-use thalweg_model::Offset;
+use thalweg_model::{Now, Offset};
 use thalweg_replica::{
     AppendError, BulkJob, DiskProblem, Effect, Isolation, LowSpace, OpenError, Piece, ReadRequest,
     Shard, Ticket,
@@ -114,9 +115,9 @@ fn bulk_write_keeps_partition_order_and_blocks_no_other_partition() {
 #[test]
 fn a_partition_waits_for_a_free_job() {
     let mut node = Node::new(SimDisk::new(1));
-    let [a, b, c] = ["a", "b", "c"].map(|name| anchored(&mut node, name));
-    let jobs = [a, b].map(|group| start_bulk_write(&mut node, group, &bulk("x")).1);
-    let ticket = node.append(c, batch(&[&bulk("x")]));
+    let [busy @ .., last] = ["a", "b", "c", "d", "e"].map(|name| anchored(&mut node, name));
+    let jobs = busy.map(|group| start_bulk_write(&mut node, group, &bulk("x")).1);
+    let ticket = node.append(last, batch(&[&bulk("x")]));
     node.settle();
     assert!(!node.results.contains_key(&ticket));
 
@@ -125,7 +126,39 @@ fn a_partition_waits_for_a_free_job() {
     }
     node.settle();
     assert_eq!(node.base(ticket), 1);
-    assert!(node.shard.gauges().bulk_bytes > 3 * BULK_BYTES_MIN as u64);
+    assert!(node.shard.gauges().bulk_bytes > 5 * BULK_BYTES_MIN as u64);
+}
+
+#[test]
+fn a_saturated_journal_lowers_the_threshold_until_the_load_ends() {
+    let mut node = Node::new(SimDisk::new(1));
+    let groups = ["a", "b", "c", "d"].map(|name| anchored(&mut node, name));
+    let value = "x".repeat(BULK_BYTES_MIN / 2);
+    let after = |millis| Now {
+        tick: NOW.tick.after_ms(millis),
+        ..NOW
+    };
+    node.shard.flush(after(1_000));
+    for group in groups {
+        node.append(group, batch(&[&value]));
+    }
+    node.shard.flush(NOW);
+    for effect in node.shard.take_effects(Vec::new()) {
+        if let Effect::WriteBlock(job) = effect {
+            let written = job.perform();
+            node.shard.block_took(written.0, Duration::from_secs(1));
+            node.shard.block_written(written);
+        } else {
+            node.perform(effect);
+        }
+    }
+    assert_eq!(node.shard.gauges().bulk_bytes, 0);
+
+    node.shard.flush(after(2_000));
+    assert!(is_written_once(&mut node, groups[0], &value));
+    node.shard.flush(after(3_000));
+    assert!(!is_written_once(&mut node, groups[0], &value));
+    assert!(records_after_crash(&node, "a", 1) == ["first", &value, &value, &value]);
 }
 
 #[test]

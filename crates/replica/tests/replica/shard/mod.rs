@@ -1,7 +1,9 @@
 //! A shard of single-voter partitions over a disk that can lose power.
 
 mod bulk;
+mod busy_producers;
 mod during_checkpoint;
+mod even_load;
 mod many_partitions;
 mod node;
 mod producer_limit;
@@ -299,8 +301,8 @@ fn records_acknowledged_before_a_full_disk_is_noticed_are_kept() {
         })
         .unwrap();
     assert!(
-        (20..35).contains(&accepted),
-        "512 KiB wait in memory, not {accepted}"
+        (12..15).contains(&accepted),
+        "the first range of this log ends at 224 KiB, and not after {accepted}"
     );
 
     node.disk.set_free_bytes(None);
