@@ -76,49 +76,6 @@ impl Produce {
             topics: topics.into_iter().map(|topic| frame.topic(topic)).collect(),
         })
     }
-
-    /// The topics of a request and the records of their partitions, in the order of
-    /// [`Self::decode`], without changing the bytes.
-    ///
-    /// # Errors
-    /// As [`Self::decode`].
-    pub fn peek(
-        body: &[u8],
-        version: i16,
-    ) -> Result<
-        impl Iterator<Item = (TopicKey<'_>, impl Iterator<Item = Option<&[u8]>>)>,
-        DecodeError,
-    > {
-        let (_, topics) = scan(body, version)?;
-        Ok(topics.into_iter().map(move |(topic, partitions)| {
-            let key = match topic {
-                TopicSpan::Name((span, _)) => TopicKey::Name(&body[span]),
-                TopicSpan::Id(id) => TopicKey::Id(id),
-            };
-            let records = move |partition: PartitionSpan| partition.records.map(|span| &body[span]);
-            (key, partitions.into_iter().map(records))
-        }))
-    }
-}
-
-/// A borrowed [`TopicRef`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TopicKey<'a> {
-    /// The bytes of the name.
-    Name(&'a [u8]),
-    /// The id.
-    Id(Uuid),
-}
-
-impl TopicRef {
-    /// Borrows it.
-    #[must_use]
-    pub fn key(&self) -> TopicKey<'_> {
-        match self {
-            Self::Name(name) => TopicKey::Name(name.as_bytes()),
-            Self::Id(id) => TopicKey::Id(*id),
-        }
-    }
 }
 
 /// The transactional id, `acks` and the timeout.

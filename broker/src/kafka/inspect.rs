@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use thalweg_wire::produce::{Produce, TopicKey};
+use thalweg_wire::produce::{Produce, TopicRef};
 
 use super::KafkaApi;
 use crate::limits::INSPECTED_TOPICS_MAX;
@@ -26,10 +26,10 @@ struct Topics([RulesByTopic; 2]);
 type RulesByTopic = BTreeMap<Box<[u8]>, InspectionRules>;
 
 impl Topics {
-    fn map_for<'a>(&mut self, topic: &'a TopicKey<'_>) -> (&mut RulesByTopic, &'a [u8]) {
+    fn map_for<'a>(&mut self, topic: &'a TopicRef) -> (&mut RulesByTopic, &'a [u8]) {
         match topic {
-            TopicKey::Name(name) => (&mut self.0[0], name),
-            TopicKey::Id(id) => (&mut self.0[1], id.as_bytes()),
+            TopicRef::Name(name) => (&mut self.0[0], name.as_bytes()),
+            TopicRef::Id(id) => (&mut self.0[1], id.as_bytes()),
         }
     }
 }
@@ -39,13 +39,13 @@ impl Inspector {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn rules(&self, topic: &TopicKey<'_>) -> Option<InspectionRules> {
+    fn rules(&self, topic: &TopicRef) -> Option<InspectionRules> {
         let mut topics = self.lock();
         let (known, key) = topics.map_for(topic);
         known.get(key).copied()
     }
 
-    fn set_rules(&self, topic: &TopicKey<'_>, rules: Option<InspectionRules>) {
+    fn set_rules(&self, topic: &TopicRef, rules: Option<InspectionRules>) {
         let mut topics = self.lock();
         let (known, key) = topics.map_for(topic);
         match rules {
@@ -74,7 +74,7 @@ impl Inspector {
                 .route(&topic.topic)
                 .filter(|_| is_allowed(index));
             let rules = route.map(|route| InspectionRules::of(&route.rules));
-            self.set_rules(&topic.topic.key(), rules);
+            self.set_rules(&topic.topic, rules);
         }
     }
 
@@ -82,7 +82,7 @@ impl Inspector {
     pub(super) fn inspect(&self, request: &Produce) -> Summaries {
         let mut summaries = Summaries::new();
         for (topic_index, topic) in request.topics.iter().enumerate() {
-            let Some(rules) = self.rules(&topic.topic.key()) else {
+            let Some(rules) = self.rules(&topic.topic) else {
                 continue;
             };
             let partitions = topic.partitions.iter().enumerate();

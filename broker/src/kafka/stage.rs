@@ -3,7 +3,7 @@
 //!
 //! The sockets' loops decode a round of requests, this task appends them, and the loops encode the
 //! responses of each journal block. Every stage runs over many requests while its code and data are
-//! in the processor's caches. See `docs/internals/produce-path.md`.
+//! in the processor's caches. See ADR 0104.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -13,6 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
+use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::Instant;
 
@@ -41,6 +42,8 @@ pub(super) struct Stage {
     /// The sessions whose next Produce request waits for the disk, oldest first. Without this order,
     /// the room that a block frees would go to the producers that it has just answered.
     disk_queue: RefCell<VecDeque<usize>>,
+    /// The disk has room although sessions wait for it.
+    room_found: Notify,
 }
 
 impl Stage {
@@ -52,6 +55,7 @@ impl Stage {
             woken: Arc::default(),
             partitions: Rc::clone(partitions),
             disk_queue: RefCell::default(),
+            room_found: Notify::new(),
         });
         // Its rounds are bounded. As an ordinary task, it would get one connection's share.
         spawn_urgent(Rc::clone(&stage).run());
@@ -82,7 +86,7 @@ impl Stage {
                 return false;
             }
             // Room can also come without a write, as when a leader steps down.
-            self.partitions.notify_capacity();
+            self.room_found.notify_waiters();
         }
         queue.push_back(id);
         true
@@ -110,7 +114,11 @@ impl Stage {
             if is_time_over {
                 yield_now().await;
             } else {
-                self.partitions.capacity_available().await;
+                tokio::select! {
+                    biased;
+                    () = self.partitions.capacity_available() => {}
+                    () = self.room_found.notified() => {}
+                }
             }
         }
     }

@@ -4,7 +4,8 @@ use bytes::{Bytes, BytesMut};
 use thalweg_wire::codec::DecodeError;
 use thalweg_wire::frame::{FrameStatus, frame_status, split_frame};
 use thalweg_wire::header::RequestHeader;
-use thalweg_wire::produce::{Produce, TopicKey};
+use thalweg_wire::messages::ProduceRequest;
+use thalweg_wire::produce::Produce;
 use thalweg_wire::{ApiKey, Message};
 
 use super::{Target, no_checksum};
@@ -71,22 +72,21 @@ fn check_produce(input: &[u8]) {
 
     let (frame, version) = (BytesMut::from(body), i16::from(version % 16));
     let decoded = with_memory_limit(EXPANSION * body.len(), || Produce::decode(frame, version));
-    let peeked = with_memory_limit(EXPANSION * body.len(), || Produce::peek(body, version));
-    assert_eq!(peeked.as_ref().err(), decoded.as_ref().err());
-    let (Ok(decoded), Ok(mut peeked)) = (decoded, peeked) else {
+    let Ok(decoded) = decoded else {
         return;
     };
 
-    for topic in &decoded.topics {
-        let (key, batches) = peeked.next().expect("peek finds each topic");
-        // `decode` replaces the bytes that are not UTF-8; no topic has such a name.
-        if !matches!(key, TopicKey::Name(name) if str::from_utf8(name).is_err()) {
-            assert_eq!(key, topic.topic.key());
-        }
-        let records = topic.partitions.iter().map(|it| it.records.as_deref());
-        assert!(batches.eq(records), "peek finds the same batches");
+    let generated = ProduceRequest::from_bytes(&Bytes::copy_from_slice(body), version);
+    let generated = generated.expect("the generated decoder accepts as much");
+    assert_eq!(decoded.topics.len(), generated.topic_data.len());
+    for (topic, expected) in decoded.topics.iter().zip(&generated.topic_data) {
+        let batches = topic.partitions.iter().map(|it| it.records.as_deref());
+        let expected = expected.partition_data.iter();
+        assert!(
+            batches.eq(expected.map(|it| it.records.as_deref())),
+            "both decoders find the same batches"
+        );
     }
-    assert!(peeked.next().is_none(), "peek finds no other topic");
 }
 
 fn generate_frames(rng: &mut Rng) -> Vec<u8> {
@@ -249,7 +249,6 @@ fn check_message(codecs: &[Codec], input: &[u8]) {
 }
 
 fn generate_produce(rng: &mut Rng) -> Vec<u8> {
-    use thalweg_wire::messages::ProduceRequest;
     use thalweg_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
     let version = 3 + i16::try_from(rng.below(11)).unwrap_or(0);
     let topics = (0..rng.below(4)).map(|_| TopicProduceData {
