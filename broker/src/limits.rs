@@ -582,8 +582,9 @@ pub(crate) const LINK_NOTICES_MAX: usize = 100;
 pub(crate) const FREE_BYTES_MIN: u64 = 256 << 20;
 
 /// Space reserved for the checkpoint that allows files to be deleted, or an eighth of a smaller
-/// volume. It covers the manifest and the 24 MiB that may not be in their segments yet.
-pub(crate) const RESERVE_BYTES_MAX: u64 = 32 << 20;
+/// volume. It covers the manifest and the 24 MiB that usually may not be in their segments yet, and
+/// grows if write-behind holds more.
+pub(crate) const RESERVE_BYTES: u64 = 32 << 20;
 
 /// Space that the reserve leaves for the metadata log and for small files.
 pub(crate) const RESERVE_SLACK_BYTES: u64 = 512 << 10;

@@ -21,7 +21,8 @@ pub(super) async fn watch(partitions: Rc<Partitions>) {
     let mut volumes: Vec<_> = paths.map(|path| Volume::new(path, threshold)).collect();
     let mut retained_at = Instant::now();
     loop {
-        volumes = on_each(volumes, Volume::measure).await;
+        let extra_bytes = partitions.with_shard(|shard| shard.extra_write_behind_bytes()) as u64;
+        volumes = on_each(volumes, move |volume| volume.measure(extra_bytes)).await;
         partitions.report_low_space(&directories, &volumes);
 
         let is_failing =
@@ -43,7 +44,10 @@ pub(super) async fn watch(partitions: Rc<Partitions>) {
     }
 }
 
-async fn on_each(mut volumes: Vec<Volume>, act: fn(&mut Volume)) -> Vec<Volume> {
+async fn on_each(
+    mut volumes: Vec<Volume>,
+    act: impl Fn(&mut Volume) + Send + 'static,
+) -> Vec<Volume> {
     let done = spawn_blocking(move || {
         volumes.iter_mut().for_each(act);
         volumes

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
-use crate::limits::{FREE_BYTES_MIN, RESERVE_BYTES_MAX, RESERVE_SLACK_BYTES};
+use crate::limits::{FREE_BYTES_MIN, RESERVE_BYTES, RESERVE_SLACK_BYTES};
 
 /// The file system of one log directory. Its methods wait for the disk.
 #[derive(Debug)]
@@ -41,8 +41,8 @@ impl Volume {
     }
 
     /// Grows the reserve as far as there is room, and checks the remaining space against the
-    /// threshold.
-    pub(crate) fn measure(&mut self) {
+    /// threshold. A checkpoint would write `extra_bytes` more records than usual.
+    pub(crate) fn measure(&mut self, extra_bytes: u64) {
         let measured = statvfs(&self.path).ok();
         let Some(measured) = measured.filter(|stats| stats.f_blocks > 0) else {
             return;
@@ -50,7 +50,7 @@ impl Volume {
         let size = measured.f_blocks.saturating_mul(measured.f_frsize);
         let mut free = measured.f_bavail.saturating_mul(measured.f_frsize);
 
-        let lacking = RESERVE_BYTES_MAX
+        let lacking = (RESERVE_BYTES + extra_bytes)
             .min(size / 8)
             .saturating_sub(self.reserved_bytes);
         let more = lacking.min(free.saturating_sub(RESERVE_SLACK_BYTES));
@@ -112,4 +112,20 @@ pub(crate) fn empty_segments(directory: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reserve_grows_with_the_records_that_a_checkpoint_would_write() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut volume = Volume::new(dir.path().to_owned(), None);
+        let reserved = [0, 48 << 20, 0].map(|extra_bytes| {
+            volume.measure(extra_bytes);
+            volume.reserve.as_ref().unwrap().metadata().unwrap().len() >> 20
+        });
+        assert_eq!(reserved, [32, 80, 80]);
+    }
 }

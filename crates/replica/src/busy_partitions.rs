@@ -69,6 +69,11 @@ impl BusyPartitions {
         (self.budget > WRITE_BEHIND_BYTES_MAX).then(|| self.last_append.after_ms(BUSY_FOR_MS))
     }
 
+    /// Postpones [`Self::idle_at`], as an append does.
+    pub(crate) fn stay_busy(&mut self, now: Tick) {
+        self.last_append = now;
+    }
+
     /// Forgets the busy partitions if the shard is idle. Returns whether it has done so.
     pub(crate) fn end_if_idle(&mut self, now: Tick) -> bool {
         let is_idle = self.idle_at().is_some_and(|at| now >= at);

@@ -14,7 +14,7 @@ use thalweg_log::write_cache::{CacheWrite, CacheWritten};
 use thalweg_model::{Now, Offset, Tick};
 
 use crate::busy_partitions::BusyPartitions;
-use crate::limits::{RANGES_PER_JOB_MAX, WRITE_BEHIND_LATE_BYTES_MAX};
+use crate::limits::{RANGES_PER_JOB_MAX, WRITE_BEHIND_BYTES_MAX, WRITE_BEHIND_LATE_BYTES_MAX};
 use crate::{Effect, Shard};
 
 /// Entries whose bytes may be in memory only, oldest first.
@@ -136,9 +136,19 @@ impl<D: Disk> Shard<D> {
         self.check_write_behind(group);
     }
 
-    /// Gives the memory of busy partitions back once the shard is idle.
+    /// The bytes beyond the usual budget that a checkpoint may have to write to segments.
+    #[must_use]
+    pub fn extra_write_behind_bytes(&self) -> usize {
+        let bytes = self.write_behind.entries.bytes;
+        bytes.saturating_sub(WRITE_BEHIND_BYTES_MAX / self.disk.thresholds().write_behind_divisor)
+    }
+
+    /// Gives the memory of busy partitions back once the shard is idle. Appends that wait for a slow
+    /// disk keep it busy: they would have to wait for those writes too.
     pub(crate) fn shrink_write_behind(&mut self, now: Tick) {
-        if self.write_behind.busy.end_if_idle(now) {
+        if self.pending_bytes() > 0 || !self.write_behind.paused.is_empty() {
+            self.write_behind.busy.stay_busy(now);
+        } else if self.write_behind.busy.end_if_idle(now) {
             let _reported_by_the_next_append = self.write_oldest();
             self.write_behind.entries.queue.shrink_to_fit();
             self.submit_range_writes();

@@ -93,12 +93,29 @@ fn an_idle_shard_returns_to_the_usual_budget() {
     let mut load = Load::new(96, 512 << 20);
     (0..20).for_each(|_| drop(load.round()));
     assert!(load.unwritten_bytes() > usual);
+    let extra = load.node.shard.extra_write_behind_bytes() as u64;
+    assert!(usual + extra >= load.unwritten_bytes());
 
     let tick = load.node.shard.next_deadline().unwrap();
     load.node.shard.tick(Now { tick, ..NOW });
     load.node.settle();
     assert!(load.unwritten_bytes() <= usual);
+    assert_eq!(load.node.shard.extra_write_behind_bytes(), 0);
     assert_eq!(load.node.shard.next_deadline(), None);
+}
+
+#[test]
+fn a_shard_whose_appends_wait_for_the_disk_keeps_its_budget() {
+    let mut load = Load::new(96, 512 << 20);
+    (0..20).for_each(|_| drop(load.round()));
+    let extra = load.node.shard.extra_write_behind_bytes();
+    assert!(extra > 0);
+
+    load.node.append(load.groups[0], batch(&["waits"]));
+    let tick = load.node.shard.next_deadline().unwrap();
+    load.node.shard.tick(Now { tick, ..NOW });
+    assert_eq!(load.node.shard.extra_write_behind_bytes(), extra);
+    assert!(load.node.shard.next_deadline() > Some(tick));
 }
 
 /// Appends a record, and returns the block that starts for it, if one does.
