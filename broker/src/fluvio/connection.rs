@@ -20,7 +20,7 @@ use super::session::Session;
 use super::{FluvioApi, ListenerKind, admin, data};
 use crate::kafka::listener::establish;
 use crate::kafka::local::LocalClient;
-use crate::limits::{APPENDS_WAITING_BYTES_HIGH, RESPONSE_BYTES_HIGH, TRANSFER_STALL_MAX};
+use crate::limits::{RESPONSE_BYTES_HIGH, TRANSFER_STALL_MAX};
 use crate::metrics::CloseCategory;
 use crate::net::budget::RequestShare;
 use crate::net::charge::Charge;
@@ -89,6 +89,8 @@ struct Connection {
     requests: RequestShare,
     /// This connection's share of the memory for responses.
     responses: Charge,
+    /// The disk's turn in which this connection has last read.
+    disk_turn: u64,
     receiving: Option<Pace>,
     sending: Option<Pace>,
 }
@@ -126,6 +128,7 @@ pub(super) async fn serve(
         in_flight: JoinSet::new(),
         requests: fluvio.network.request_share(),
         responses: fluvio.network.response_charge(),
+        disk_turn: fluvio.partitions.disk_turns(),
         receiving: None,
         sending: None,
         session: Rc::new(Session::new(Rc::clone(&fluvio), directory, kafka, reached)),
@@ -197,8 +200,9 @@ impl Connection {
     }
 
     fn may_read(&mut self) -> bool {
+        let partitions = &self.session.fluvio.partitions;
         self.may_begin()
-            && self.session.fluvio.partitions.appends_waiting_bytes() < APPENDS_WAITING_BYTES_HIGH
+            && (!partitions.is_disk_behind() || partitions.disk_turns() != self.disk_turn)
             && self.requests.may_grow(self.input.is_inside_frame())
     }
 
@@ -231,6 +235,7 @@ impl Connection {
         match self.input.try_read(&mut self.stream) {
             Ok(0) => Err(End::Closed),
             Ok(read) => {
+                self.disk_turn = self.session.fluvio.partitions.disk_turns();
                 let metrics = &self.session.fluvio.metrics;
                 metrics.connections.transfers.received(read);
                 if let Some(pace) = &mut self.receiving {

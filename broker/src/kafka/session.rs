@@ -91,9 +91,13 @@ impl Session {
     ) -> Self {
         let inspector = Arc::<Inspector>::default();
         let shared = Arc::clone(&inspector);
-        let decode = Box::new(move |frame, is_authenticated| match is_authenticated {
-            true => Incoming::decode(frame, &shared),
-            false => Incoming::Undecoded(frame),
+        let decode = Box::new(move |frame, is_authenticated| {
+            let request = match is_authenticated {
+                true => Incoming::decode(frame, &shared),
+                false => Incoming::Undecoded(frame),
+            };
+            let decoded_bytes = request.decoded_bytes();
+            (request, decoded_bytes)
         });
         let terms = terms_of(kafka, peer);
         Self {
@@ -179,7 +183,7 @@ impl Session {
         // A request counts towards the memory budget until the next read, and the disk may not have
         // taken its records yet.
         let is_unwritten = matches!(self.replies.front(), Some((_, Reply::Appending(_))))
-            && self.kafka.stage.is_disk_behind();
+            && self.kafka.partitions.is_disk_behind();
         let is_held = self.waiting.is_some() || is_unwritten || self.is_full_or_muted();
         self.port.set_terms(Terms {
             is_held,

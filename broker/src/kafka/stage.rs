@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::decode::Incoming;
 use super::session::Session;
-use crate::limits::{APPENDS_WAITING_BYTES_HIGH, HEAVY_ROUND_TIME};
+use crate::limits::HEAVY_ROUND_TIME;
 use crate::net::Network;
 use crate::net::close_reason::CloseReason;
 use crate::net::loops::Loops;
@@ -74,14 +74,10 @@ impl Stage {
         Rc::clone(sessions[id].insert(Rc::new(RefCell::new(session))))
     }
 
-    pub(super) fn is_disk_behind(&self) -> bool {
-        self.partitions.appends_waiting_bytes() >= APPENDS_WAITING_BYTES_HIGH
-    }
-
     /// Queues a session if the disk is behind or others wait for it, and returns whether it has.
     pub(super) fn joins_disk_queue(&self, id: usize) -> bool {
         let mut queue = self.disk_queue.borrow_mut();
-        if !self.is_disk_behind() {
+        if !self.partitions.is_disk_behind() {
             if queue.is_empty() {
                 return false;
             }
@@ -96,7 +92,7 @@ impl Stage {
     async fn serve_disk_queue(self: Rc<Self>) {
         let next = || {
             let mut queue = self.disk_queue.borrow_mut();
-            queue.pop_front_if(|_| !self.is_disk_behind())
+            queue.pop_front_if(|_| !self.partitions.is_disk_behind())
         };
         loop {
             let stop_at = Instant::now() + HEAVY_ROUND_TIME;

@@ -15,8 +15,8 @@ use super::piece::{Piece, length, memory};
 use super::socket::Socket;
 
 /// Turns a frame into a request, on the socket's thread. The flag says whether the client is
-/// authenticated.
-pub(crate) type Decoder<T> = Box<dyn Fn(BytesMut, bool) -> T + Send>;
+/// authenticated. Also returns the memory that the request takes in addition to its frame.
+pub(crate) type Decoder<T> = Box<dyn Fn(BytesMut, bool) -> (T, usize) + Send>;
 
 /// A received frame.
 #[derive(Debug)]
@@ -24,6 +24,8 @@ pub(crate) struct Frame<T> {
     pub(crate) request: T,
     /// Its size on the wire, without its length.
     pub(crate) bytes: usize,
+    /// The further memory of its decoded form.
+    pub(crate) decoded_bytes: usize,
     /// When its last byte was received.
     pub(crate) received_at: Instant,
 }
@@ -31,7 +33,7 @@ pub(crate) struct Frame<T> {
 impl<T> Frame<T> {
     /// Its memory including overhead, so that empty frames fill a queue too.
     pub(super) fn weight(&self) -> usize {
-        self.bytes + size_of::<Self>()
+        self.bytes + self.decoded_bytes + size_of::<Self>()
     }
 }
 

@@ -230,10 +230,13 @@ impl<T> Socket<T> {
             let Some(bytes) = self.connection().next_frame(terms.frame_bytes_max)? else {
                 break;
             };
+            let length = bytes.len();
+            let (request, decoded_bytes) = (self.decode)(bytes, terms.is_authenticated);
             let frame = Frame {
-                bytes: bytes.len(),
+                request,
+                bytes: length,
+                decoded_bytes,
                 received_at: self.connection().last_activity(),
-                request: (self.decode)(bytes, terms.is_authenticated),
             };
             self.unanswered += 1;
             self.queued += frame.weight();

@@ -74,6 +74,8 @@ pub(crate) struct Partitions {
     pipelining_producers: Total,
     /// The deadline that the timer task sleeps for.
     next_deadline: Cell<Option<Tick>>,
+    /// See [`Self::disk_turns`].
+    disk_turns: Cell<u64>,
     /// The shard has something to flush.
     work_arrived: Notify,
     /// Pending appends began to wait for more.
@@ -124,6 +126,7 @@ impl Partitions {
             group_commit: RefCell::default(),
             pipelining_producers: Total::default(),
             next_deadline: Cell::default(),
+            disk_turns: Cell::default(),
             work_arrived: Notify::new(),
             commit_delayed: Notify::new(),
             block_written: Notify::new(),

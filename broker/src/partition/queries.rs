@@ -16,6 +16,7 @@ use thalweg_replica::{
 };
 
 use super::Partitions;
+use crate::limits::APPENDS_WAITING_BYTES_HIGH;
 use crate::limits::TAIL_SENDFILE_BYTES_MIN;
 
 impl Partitions {
@@ -223,8 +224,14 @@ impl Partitions {
         self.with_shard(|shard| Ok(shard.producers(group)?.last_marker(id)))
     }
 
-    /// Bytes that were accepted and are not yet being written.
-    pub(crate) fn appends_waiting_bytes(&self) -> usize {
-        self.with_shard(|shard| shard.pending_bytes())
+    /// Whether so many accepted bytes are not yet being written that producers should wait.
+    pub(crate) fn is_disk_behind(&self) -> bool {
+        self.with_shard(|shard| shard.pending_bytes()) >= APPENDS_WAITING_BYTES_HIGH
+    }
+
+    /// How often a disk job has left room for more appends. The Kafka listener refills that room at
+    /// once, so a client of another one may read again whenever this number has changed.
+    pub(crate) fn disk_turns(&self) -> u64 {
+        self.disk_turns.get()
     }
 }

@@ -138,6 +138,9 @@ async fn handle_io_completions(
         }
         // Work that waited for a block write or for journal space can now proceed.
         partitions.flush();
+        if !partitions.is_disk_behind() {
+            partitions.disk_turns.update(|turns| turns + 1);
+        }
         partitions.capacity_available.notify_waiters();
         partitions.io_completed.notify_waiters();
     }
