@@ -257,6 +257,25 @@ fn requests_that_complete_together_wait_for_the_disk() {
 }
 
 #[test]
+fn a_huge_request_that_is_still_arriving_delays_no_other_producer() {
+    let request = unacknowledged(batch(&[vec![7; 60 << 20]], None));
+    for threads in [0, 1] {
+        let (_dir, broker) = start(threads, &["message.max.bytes=100000000"]);
+        let mut huge = fetching_connection(&broker);
+        let (head, last) = request.split_at(request.len() - 1);
+        let mut others = 0;
+        for part in head.chunks(8 << 20) {
+            huge.write_all(part).unwrap();
+            assert_eq!(next_offset(&broker), others);
+            others += 1;
+        }
+        huge.write_all(last).unwrap();
+        await_applied(&mut huge);
+        assert_eq!(next_offset(&broker), others + 1, "{threads} threads");
+    }
+}
+
+#[test]
 fn requests_that_take_several_turns_to_inspect_are_all_applied() {
     let (_dir, broker) = start(1, &["log.retention.ms=-1"]);
     let request = unacknowledged(build_batch(Compression::Zstd, &[(1, true, 900_000); 8]).freeze());

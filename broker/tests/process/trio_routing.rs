@@ -6,6 +6,7 @@ use thalweg_wire::messages::delete_records_request::{DeleteRecordsPartition, Del
 use thalweg_wire::messages::describe_producers_request::TopicRequest;
 use thalweg_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use thalweg_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use thalweg_wire::messages::metadata_request::MetadataRequestTopic;
 use thalweg_wire::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -17,11 +18,12 @@ use thalweg_wire::messages::offset_for_leader_epoch_request::{
 };
 use thalweg_wire::messages::{
     CreateTopicsRequest, DeleteRecordsRequest, DescribeProducersRequest, FetchRequest,
-    FindCoordinatorRequest, ListOffsetsRequest, OffsetCommitRequest, OffsetDeleteRequest,
-    OffsetForLeaderEpochRequest,
+    FindCoordinatorRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest,
+    OffsetDeleteRequest, OffsetForLeaderEpochRequest,
 };
 
 use crate::harness::{Client, batch, eventually, produce_request};
+use crate::moves::{await_replicas, reassign_through};
 use crate::trio::TestCluster;
 
 const UNKNOWN_PARTITION: i16 = 3;
@@ -99,6 +101,42 @@ fn error_codes(client: &mut Client, partition: i32) -> [(&'static str, i16); 4] 
         ("delete", delete.topics[0].partitions[0].error_code),
         ("producers", producers.topics[0].partitions[0].error_code),
     ]
+}
+
+/// The leader of topic `t`, as the node of this connection knows it.
+fn leader_known_to(client: &mut Client) -> i32 {
+    let request = MetadataRequest {
+        topics: Some(vec![MetadataRequestTopic {
+            name: Some(Str::from("t")),
+            ..MetadataRequestTopic::default()
+        }]),
+        ..MetadataRequest::default()
+    };
+    client.call(&request, 9).unwrap().topics[0].partitions[0].leader_id
+}
+
+#[test]
+fn a_moved_leader_applies_to_the_next_produce_request_of_a_busy_connection() {
+    let cluster = TestCluster::start("controller.quorum.voters", |id| format!("{id}@"));
+    let [mut old, mut new] = [0, 1].map(|node| cluster.node(node).connect());
+    create_on(&mut old, "t", 1);
+    cluster.await_topic("t");
+    let produce = |client: &mut Client| {
+        let records = batch(&[b"1".to_vec()], None);
+        client.produce("t", 0, records).unwrap()
+    };
+    for offset in 0..3 {
+        assert_eq!(produce(&mut old), (0, offset));
+        assert_eq!(produce(&mut new).0, NOT_LEADER);
+    }
+
+    let mut admin = cluster.node(2).connect();
+    assert_eq!(reassign_through(&mut admin, "t", Some(&[2])).unwrap(), 0);
+    await_replicas(&cluster, &[2]);
+    assert!(eventually(|| leader_known_to(&mut old) == 2));
+    assert_eq!(produce(&mut old).0, NOT_LEADER);
+    assert!(eventually(|| leader_known_to(&mut new) == 2));
+    assert_eq!(produce(&mut new), (0, 3));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Every listener of a secured node, with an anonymous user and with one who has been removed.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
 use tempfile::tempdir;
@@ -107,6 +107,33 @@ fn removing_a_user_closes_the_connection_of_a_waiting_consumer() {
     ok_as(node, &admin, "produce cards", "secret\n");
     assert_eq!(lines.next(), None);
     assert!(!consumer.wait().unwrap().success());
+}
+
+#[test]
+fn a_connected_producer_writes_nothing_after_its_user_is_removed() {
+    let (cluster, _) = start("SASL_PLAINTEXT");
+    let (node, admin) = (cluster.node(0), login("SASL_PLAINTEXT", "admin"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg"));
+    command
+        .args(["produce", "cards", "-b"])
+        .arg(format!("127.0.0.1:{}", node.port))
+        .args(login("SASL_PLAINTEXT", "ann"));
+    let mut producer = command.stdin(Stdio::piped()).spawn().unwrap();
+    let mut input = producer.stdin.take().unwrap();
+    input.write_all(b"two\n").unwrap();
+    ok_as(
+        node,
+        &admin,
+        "consume cards --from-beginning --follow -n 2",
+        "",
+    );
+
+    ok_as(node, &admin, "user remove ann --yes", "");
+    input.write_all(b"forbidden\n").unwrap();
+    drop(input);
+    assert!(!producer.wait().unwrap().success());
+    let stored = ok_as(node, &admin, "consume cards --from-beginning", "");
+    assert_eq!(stored, "one\ntwo\n");
 }
 
 #[test]

@@ -37,7 +37,7 @@ use self::streams::{Kind, Stream};
 use self::transformed::Charges;
 use super::require_root;
 use crate::bucket::Bucket;
-use crate::harness::{Broker, IO_URING, env_number, eventually, eventually_within};
+use crate::harness::{Broker, IO_URING, THREADS, env_number, eventually, eventually_within};
 use crate::trio::{COMBINED, TestCluster};
 
 const EXT4: &str = "mkfs.ext4 -q -b 4096 -N 16384 -J size=16 -E nodiscard,lazy_itable_init=0";
@@ -46,8 +46,7 @@ const XFS: &str = "mkfs.xfs -q -K";
 /// A long run starts over on new disks after this many cuts, so that its checks stay short.
 const CUTS_PER_CLUSTER: u64 = 25;
 
-const SETTINGS: [&str; 10] = [
-    "thalweg.network.threads=0",
+const SETTINGS: [&str; 9] = [
     "log.cleaner.backoff.ms=100",
     "offsets.topic.num.partitions=1",
     "log.roll.ms=500",
@@ -151,6 +150,8 @@ impl Site {
         let mut settings = self.bucket.settings();
         settings.push(format!("log.retention.check.interval.ms={interval}"));
         settings.push((*self.random.pick(&IO_URING).unwrap()).to_owned());
+        let threads = self.random.pick(&[0, 3]).unwrap();
+        settings.push(format!("{THREADS}={threads}"));
         let descriptors = self.random.pick(&[256, 1_024]).unwrap();
 
         let nodes = self
