@@ -3,8 +3,11 @@
 //! Any change to a shard's messages or I/O jobs gives a seed another run. So a test names the
 //! situation that it needs, and its recorded seeds only say where the search begins.
 
-/// The number of seeds that a search may run after the recorded ones.
-const FURTHER_SEEDS_MAX: u64 = 100;
+/// The number of seeds that a search may run after the recorded ones. Finding a rare situation again
+/// can take thousands.
+fn further_seeds_max() -> u64 {
+    std::env::var("THALWEG_FURTHER_SEEDS").map_or(100, |count| count.parse().unwrap())
+}
 
 /// Runs all recorded seeds, and then the seeds after the last one until the situation is reached.
 ///
@@ -25,7 +28,7 @@ pub(crate) fn search(
         return;
     }
 
-    let end = last + FURTHER_SEEDS_MAX;
+    let end = last + further_seeds_max();
     let Some(seed) = (last + 1..=end).find(|&seed| reaches(seed)) else {
         panic!("no seed from {last} to {end} reaches the situation: {situation}");
     };
