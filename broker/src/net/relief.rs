@@ -63,8 +63,8 @@ impl Relief {
     }
 
     /// A few connections move if the shard thread has had a core nearly all the time, the network
-    /// thread has done less, and other programs have left half a core. The handoff costs CPU time,
-    /// so a thread that mostly waits for a core would only lose.
+    /// thread has done less, and other programs have left two thirds of a core. The handoff adds
+    /// about a third to the CPU time of small requests, so with less they would only lose.
     fn end_window(
         &self,
         at: Instant,
@@ -86,7 +86,7 @@ impl Relief {
             });
             // The idle time is rounded to clock ticks.
             let available = other.available().saturating_sub(began.1 + CLOCK_TICK);
-            if does_less && (other.idle.is_none() || available * 2 >= at - began.0) {
+            if does_less && (other.idle.is_none() || available * 3 >= (at - began.0) * 2) {
                 self.moves.set(open.div_ceil(RELIEF_STEPS));
             }
             Saturation {
@@ -137,9 +137,9 @@ mod tests {
     }
 
     #[test]
-    fn no_connection_moves_while_other_programs_take_most_of_the_second_core() {
-        assert_eq!(moves(&[(95, 0, 65); 50]), [0; 50]);
-        assert_eq!(moves(&[(95, 0, 25); 6]), [0, 0, 0, 13, 13, 13]);
+    fn no_connection_moves_while_other_programs_take_half_of_the_second_core() {
+        assert_eq!(moves(&[(95, 0, 45); 50]), [0; 50]);
+        assert_eq!(moves(&[(95, 0, 25); 8]), [0, 0, 0, 0, 0, 13, 13, 13]);
     }
 
     #[test]
