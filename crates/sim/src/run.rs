@@ -32,6 +32,10 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Seeds that differ by a multiple of this have the same settings and kinds of faults, at other
+    /// times. For example, `3_000_000_500_309` is the third variation of `500_309`.
+    pub const VARIATION: u64 = 1_000_000_000_000;
+
     /// The `seconds_max` that lets the seed choose the length. It still fits a `u64` in
     /// microseconds.
     pub const WITHOUT_END: u64 = u64::MAX / 1_000_000;
@@ -96,9 +100,15 @@ pub(crate) fn serves_only_from_leaders(seed: u64) -> bool {
 }
 
 fn run_with_pacing(plan: Plan, only_from_leaders: bool) -> Outcome {
+    let original = plan.seed % Plan::VARIATION;
+    let mut swarm = Swarm::draw(
+        &mut Random::new(original).split(),
+        plan.nodes,
+        plan.workload,
+    );
+    swarm.vary_thresholds(original);
     let mut random = Random::new(plan.seed);
-    let mut swarm = Swarm::draw(&mut random.split(), plan.nodes, plan.workload);
-    swarm.vary_thresholds(plan.seed);
+    let _of_the_swarm = random.split();
     swarm.serves_only_from_leaders = only_from_leaders;
     swarm.work_us = swarm.work_us.min(plan.seconds_max * 1_000_000);
     let mut world = World::new(swarm, random, Trace::new(plan.traced));

@@ -8,7 +8,7 @@ mod situation;
 
 use std::collections::BTreeMap;
 
-use situation::search;
+use situation::{search, search_in_steps};
 use thalweg_sim::Workload::{
     Balance, Bulk, Compaction, Contest, Groups, Lag, Large, Mixed, Moves, Pairs, Production, Tight,
 };
@@ -96,7 +96,9 @@ impl Runs {
     fn search_traces(self, seeds: &[u64], events: &[&str], matches: fn(&str, &[String]) -> bool) {
         let has_node = events.iter().any(|event| event.contains('#'));
         let nodes = if has_node { self.plan.nodes } else { 1 };
-        search(&events.join(", then "), seeds.iter().copied(), |seed| {
+        // The settings of a recorded seed make its situation far more likely than those of the next.
+        let (situation, seeds) = (events.join(", then "), seeds.iter().copied());
+        search_in_steps(Plan::VARIATION, &situation, seeds, |seed| {
             let outcome = self.traced().check(seed);
             let matches_on = |node| {
                 let events = events.iter().map(|it| it.replace('#', &format!(" {node}")));
@@ -258,7 +260,7 @@ fn full_disk_blocks_no_reads_and_stops_no_node() {
     let rejected = "the disk is full";
     runs(Lag, 3, 12).reach(&[2755], &[rejected]);
     runs(Lag, 5, 12).reach(&[1763], &[rejected]);
-    runs(Lag, 3, 12).reach(&[701, 40_419, 40_428], &[rejected, "truncates"]);
+    runs(Lag, 3, 12).reach(&[701, 40_419, 40_502], &[rejected, "truncates"]);
 }
 
 #[test]
@@ -461,7 +463,7 @@ fn a_learner_that_is_probed_with_the_whole_log_is_promoted() {
 /// The founder was the only voter in its backup, and led the metadata log again.
 #[test]
 fn founder_restored_to_sole_voter_waits_for_the_other_voters() {
-    for seed in [1176, 500_143] {
+    for seed in [1182, 500_156] {
         production(3).reach(&[seed], &["1 is restored", "shows a rollback"]);
     }
 }
@@ -483,12 +485,12 @@ fn uncleanly_elected_sole_replica_leads_in_the_new_term() {
 /// started.
 #[test]
 fn a_node_with_a_damaged_payload_in_its_journal_rejoins() {
-    runs(Production, 2, 5).reach(&[44], &["NeedsNewDisk"]);
+    runs(Production, 2, 5).reach(&[55], &["NeedsNewDisk"]);
 }
 
 #[test]
 fn flipped_bits_are_repaired_or_the_disk_is_replaced() {
-    production(4).reach(&[500_147], &["was repaired with"]);
+    production(4).reach(&[500_236], &["was repaired with"]);
     production(2).reach(&[500_088], &["NeedsNewDisk"]);
 }
 
@@ -508,7 +510,7 @@ fn repeated_unclean_elections_lead_to_a_leader() {
 /// A restored replica and an unclean election without it skipped the same number of terms.
 #[test]
 fn a_restore_and_an_unclean_election_share_no_epoch() {
-    production(2).reach(&[500_309], &["shows a rollback", "has elected"]);
+    production(2).reach(&[500_433], &["shows a rollback", "has elected"]);
 }
 
 /// An heir that was elected kept hiding its commit index, so its next leader left it out of the ISR.
@@ -569,7 +571,7 @@ fn bypassed_node_with_an_uncommitted_record_rejoins_once_it_is_given_up() {
     ];
     production(3)
         .with_follower_reads()
-        .reach(&[830_000_049], &events);
+        .reach(&[830_000_500], &events);
 }
 
 /// A restored node bypassed one node, and another after a restart. The operator knew only of the
@@ -587,14 +589,14 @@ fn node_that_is_bypassed_in_a_later_start_is_given_up() {
 #[test]
 fn node_that_is_bypassed_in_another_partition_is_given_up() {
     let events = ["shows a rollback", "has diverged", "is given up"];
-    production(3).reach(&[900_000_262], &events);
+    production(3).reach(&[900_000_344], &events);
 }
 
 /// A node was restored to when it had just been bypassed, which the operator had forgotten.
 #[test]
 fn node_that_an_old_backup_makes_bypassed_is_given_up() {
     let events = ["shows a rollback", "has diverged", "is given up"];
-    production(3).reach(&[900_000_262], &events);
+    production(3).reach(&[900_000_344], &events);
 }
 
 /// A node was restored to before it shared a partition with a node that then bypassed it. It sent
@@ -658,7 +660,7 @@ fn election_ends_the_wait_of_a_restored_voter_for_a_learner() {
         "has elected",
         "continues without 0 acknowledged batches",
     ];
-    production(5).reach(&[880_001_570], &events);
+    production(5).reach(&[880_001_578], &events);
 }
 
 /// A node that was given up copied the metadata's snapshot for longer than it may stall. So it
@@ -717,7 +719,7 @@ fn heir_serves_no_records_that_an_unclean_election_has_discarded() {
     let events = ["has elected", "continues without", "installed a snapshot"];
     production(4)
         .with_follower_reads()
-        .reach(&[783_000_407], &events);
+        .reach(&[783_000_541], &events);
 }
 
 /// A truncation made a producer snapshot obsolete. The log then rolled at the same offset, and the
@@ -726,7 +728,7 @@ fn heir_serves_no_records_that_an_unclean_election_has_discarded() {
 fn late_removal_spares_a_snapshot_whose_name_is_in_use_again() {
     production(4)
         .with_follower_reads()
-        .reach(&[784_002_102], &["truncates"]);
+        .reach(&[784_002_103], &["truncates"]);
 }
 
 /// A node with a new disk took the response to a late join request of its previous process for its
@@ -736,7 +738,7 @@ fn node_ignores_responses_to_its_previous_process() {
     let events = ["restarts itself", "loses its disk", "Joined("];
     production(2)
         .with_follower_reads()
-        .reach(&[784_003_940], &events);
+        .reach(&[784_003_961], &events);
 }
 
 /// An only replica advanced its log start, had no space for the producer snapshot that the removal

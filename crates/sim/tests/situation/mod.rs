@@ -6,15 +6,27 @@
 /// The number of seeds that a search may run after the recorded ones. Finding a rare situation again
 /// can take thousands.
 fn further_seeds_max() -> u64 {
-    std::env::var("THALWEG_FURTHER_SEEDS").map_or(100, |count| count.parse().unwrap())
+    let count = std::env::var("THALWEG_FURTHER_SEEDS").ok();
+    count.and_then(|count| count.parse().ok()).unwrap_or(100)
 }
 
 /// Runs all recorded seeds, and then the seeds after the last one until the situation is reached.
 ///
 /// `reaches` runs a seed, and must panic on a violation, so that no later run hides a failure.
 #[track_caller]
-#[expect(clippy::print_stdout, reason = "a test's output names the new seed")]
 pub(crate) fn search(
+    situation: &str,
+    recorded: impl IntoIterator<Item = u64>,
+    reaches: impl FnMut(u64) -> bool,
+) {
+    search_in_steps(1, situation, recorded, reaches);
+}
+
+/// As [`search`], with further seeds that are `step` apart.
+#[track_caller]
+#[expect(clippy::print_stdout, reason = "a test's output names the new seed")]
+pub(crate) fn search_in_steps(
+    step: u64,
     situation: &str,
     recorded: impl IntoIterator<Item = u64>,
     mut reaches: impl FnMut(u64) -> bool,
@@ -28,8 +40,10 @@ pub(crate) fn search(
         return;
     }
 
-    let end = last + further_seeds_max();
-    let Some(seed) = (last + 1..=end).find(|&seed| reaches(seed)) else {
+    let count = further_seeds_max();
+    let end = last + count * step;
+    let mut further = (1..=count).map(|steps| last + steps * step);
+    let Some(seed) = further.find(|&seed| reaches(seed)) else {
         panic!("no seed from {last} to {end} reaches the situation: {situation}");
     };
     println!("record seed {seed} to shorten the search from {last} for the situation: {situation}");
