@@ -26,7 +26,7 @@ fn an_operator_who_follows_the_advice_ends_every_wait_and_keeps_the_protected_re
     ];
     search(
         "an operator needs these remedies",
-        [7, 13, 17, 20],
+        [7, 13, 17, 20, 25],
         |seed| {
             let outcome = run_drill(seed, true).outcome;
             assert_eq!(outcome.violation, None, "seed {seed}");

@@ -6,6 +6,7 @@ use thalweg_log::GroupId;
 use thalweg_log::disk::{Disk, SimDisk, Thresholds};
 use thalweg_model::batch::{CheckedBatch, ProducerStamp};
 use thalweg_model::{ProducerEpoch, ProducerId};
+use thalweg_replica::{Deletion, Ticket};
 
 use super::node::{Node, produced};
 
@@ -94,4 +95,25 @@ fn a_full_disk_loses_no_state_of_a_partition_that_has_become_idle() {
     let node = node.checkpointed_without_room_first();
     assert!(has_snapshot(&node, "a"));
     assert_retries_are_known(&node, "a", 1);
+}
+
+#[test]
+fn an_only_replica_deletes_records_without_space_for_a_producer_snapshot() {
+    let mut node = node();
+    let a = node.add_unbuffered("a");
+    for id in 0..PRODUCERS {
+        node.append(a, batch_of(id, 0));
+    }
+    node.settle();
+
+    node.disk.set_free_bytes(Some(0));
+    let (request, part) = (99, 0);
+    let deleted = node.shard.delete_records(a, None, Ticket { request, part });
+    let Ok(Deletion::Done(marks)) = deleted else {
+        panic!("{deleted:?}");
+    };
+    assert_eq!(marks.log_start.value(), PRODUCERS);
+    node.settle();
+    let is_postponed = |notice: &String| notice.starts_with("deleting old records of");
+    assert!(node.notices.iter().any(is_postponed), "{:?}", node.notices);
 }
