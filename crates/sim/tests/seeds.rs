@@ -496,7 +496,7 @@ fn flipped_bits_are_repaired_or_the_disk_is_replaced() {
 
 #[test]
 fn unclean_election_loses_only_records_the_elected_replica_lacked() {
-    search("an election gives up batches", [500_379], |seed| {
+    search("an election gives up batches", [500_408], |seed| {
         production(5).check(seed).batches_given_up > 0
     });
 }
@@ -607,7 +607,7 @@ fn node_that_an_old_backup_makes_bypassed_is_given_up() {
 #[test]
 fn restored_node_reports_to_a_node_that_it_does_not_know() {
     let events = ["# is restored", "# notes: reports to the unlinked node"];
-    production(4).reach(&[790_008_129], &events);
+    production(4).reach(&[3_000_790_008_129], &events);
 }
 
 /// A node was restored to before an unclean election. Its new replica was created only after the old
@@ -749,8 +749,8 @@ fn node_ignores_responses_to_its_previous_process() {
 #[test]
 fn salvage_lacks_only_deleted_records_between_an_old_folder_and_a_borrowed_log() {
     let events = ["delete records", "has elected", "that are lost"];
-    production(2).reach(&[885_001_992], &events);
-    production(3).reach(&[900_000_519], &events);
+    production(2).reach(&[44_000_885_001_992], &events);
+    production(3).reach(&[9_000_900_000_519], &events);
 }
 
 #[test]
