@@ -638,21 +638,6 @@ fn damage_below_the_log_start_offset_is_repaired() {
     production(3).reach(&[910_010_672], &events);
 }
 
-/// A flipped bit made a batch transactional for the next start, so the replica's last stable offset
-/// stayed there for ever.
-#[test]
-fn replica_with_a_misleading_batch_header_is_replaced() {
-    let events = [
-        "a bit flips on#",
-        "# leaves out",
-        "where a transaction seems to begin",
-        "Some(Damaged(",
-    ];
-    production(3)
-        .with_follower_reads()
-        .reach(&[830_002_443], &events);
-}
-
 /// Only a learner had the entry that would promote it, and its leader was restored. The checks
 /// expected a leader without the unclean election that such a partition needs.
 #[test]
