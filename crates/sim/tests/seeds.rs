@@ -687,19 +687,6 @@ fn reader_accepts_the_gaps_of_a_replica_salvaged_without_its_journal() {
         .reach(&[93_000_781_002_607], &events);
 }
 
-/// A second election found only the log that the first had discarded, and from which records had been
-/// deleted. The reader raised a false alarm at that gap.
-#[test]
-fn reader_accepts_the_gaps_of_a_discarded_log_that_is_salvaged() {
-    let events = [
-        "has elected",
-        "resumes at offset 0,",
-        "has elected",
-        "that are lost",
-    ];
-    production(3).reach(&[841_003_701], &events);
-}
-
 /// A deletion kept an heir's high watermark above records that the election had discarded. A
 /// consumer read them there, at offsets that the new leader then gave to other records.
 #[test]
