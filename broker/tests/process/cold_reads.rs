@@ -147,7 +147,8 @@ fn new_consumers_and_those_that_have_fallen_behind_read_from_memory() {
 
 #[test]
 fn a_consumer_at_the_log_end_gets_written_records_by_sendfile() {
-    const END: i64 = 21;
+    // Write-behind holds up to 640 KiB, depending on the log's phase, so 14 of these are written.
+    const END: i64 = 24;
     crate::platforms::use_linux_calls();
     let (_dir, broker, mut client) = start_with_first_records();
     fetch(&mut client, &mut [0; PARTITIONS as usize], 1);
@@ -171,5 +172,5 @@ fn a_consumer_at_the_log_end_gets_written_records_by_sendfile() {
         "short reads are from memory"
     );
     // This one is partly from the write-behind buffer.
-    file_reads(21);
+    file_reads(24);
 }
