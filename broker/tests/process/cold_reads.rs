@@ -41,6 +41,7 @@ pub(crate) fn evict(data: &Path) {
 /// Fetches from all partitions, checks the records and advances the offsets.
 pub(crate) fn fetch(client: &mut Client, offsets: &mut [i64], records_max: usize) {
     let mut request = fetch_request("t", 0, 0);
+    request.max_bytes = 16 << 20;
     let partitions = (0..).zip(&*offsets).map(|(partition, &offset)| {
         let mut wanted = request.topics[0].partitions[0].clone();
         (wanted.partition, wanted.fetch_offset) = (partition, offset);
