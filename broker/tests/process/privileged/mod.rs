@@ -5,7 +5,7 @@
 //! - `recovery_matrix` creates mount namespaces, which needs the same.
 //! - `power_loss` also needs `/dev/fuse`, and ext4 and XFS in the kernel.
 //! - `owner` and `threads` change the owner of files and processes: root.
-//! - `shard_thread` and `syscalls` attach `strace` to a broker: `CAP_SYS_PTRACE`, or
+//! - `shard_thread`, `slow_disk` and `syscalls` attach `strace` to a broker: `CAP_SYS_PTRACE`, or
 //!   `kernel.yama.ptrace_scope=0`.
 
 mod balancing;
@@ -15,6 +15,7 @@ mod power_loss;
 mod recovery_matrix;
 mod shard_thread;
 mod sick_disks;
+mod slow_disk;
 mod small_disk;
 mod syscalls;
 mod threads;

@@ -37,7 +37,7 @@ impl SyscallFault {
     }
 
     /// Returns once `strace` has attached to every thread of the broker.
-    fn inject(broker: &Broker, call: &str, injection: &str) -> Self {
+    pub(super) fn inject(broker: &Broker, call: &str, injection: &str) -> Self {
         let child = Command::new("strace")
             .args(["-f", "-qq", "-o", "/dev/null", "-p"])
             .arg(broker.pid().to_string())
