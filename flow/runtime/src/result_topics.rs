@@ -6,10 +6,9 @@ use std::time::Duration;
 use flow_kafka::table as kafka;
 use flow_plan::Table;
 use flow_state::cluster::{Cluster, ClusterConfig};
-use flow_state::names::job_name;
 use flow_state::{Error, Result, clock};
 use thalweg_client::tables::{FIRST_STATE, REPLACES, STATE};
-use thalweg_client::{Client, NewTopic, OffsetAt, Topic};
+use thalweg_client::{Client, NewTopic, OffsetAt, Pool, Topic};
 
 use crate::catalog::created::{CreatedTopic, create_exclusively};
 use crate::catalog::records::Records;
@@ -261,31 +260,27 @@ pub(crate) async fn renew(
 }
 
 /// Returns the job that is about to renew the topic of a table, or has not filled it yet. Only this tells
-/// the readers of brokers that store no states.
-pub async fn renewing_job(client: &Arc<Client>, table: &str) -> Result<Option<String>> {
+/// the readers of brokers that store no states, so there the jobs of all pools count.
+pub async fn renewing_job(client: &Arc<Client>, table: &str) -> Result<Option<Writer>> {
     for topic in client.all_topics().await? {
-        let Some(changelog) = topic
-            .name
-            .strip_suffix("-reset")
-            .map(|it| format!("{it}-changelog"))
-        else {
+        let owner = Pool::of_topic(&topic.name)
+            .and_then(|(pool, name)| Some(Writer::in_pool(&pool, name.strip_suffix("-reset")?)));
+        let Some(writer) = owner else {
             continue;
         };
-        let Some(job) = job_name(&changelog) else {
+        if !writer.is_local() && client.stores_tables().await? {
             continue;
+        }
+        let renews = match PendingReset::read_topic(client, &topic.name).await {
+            // It has just ended, or these credentials may not read it. A view's job has its name.
+            Err(Error::Failed(_) | Error::Denied(_)) => writer.job == table,
+            pending => pending?.is_some_and(|PendingReset { manifest, tables }| {
+                manifest.lineage.is_some_and(|it| it.refills)
+                    && (tables.iter()).any(|(name, it)| name == table || it.topic() == Some(table))
+            }),
         };
-        let pending = match PendingReset::read(client, job).await {
-            // It has just ended, or these credentials may not read it.
-            Err(Error::Failed(_) | Error::Denied(_)) => None,
-            pending => pending?,
-        };
-        if let Some(PendingReset { manifest, tables }) = pending
-            && manifest.lineage.is_some_and(|it| it.refills)
-            && tables
-                .iter()
-                .any(|(name, it)| name == table || it.topic() == Some(table))
-        {
-            return Ok(Some(job.to_owned()));
+        if renews {
+            return Ok(Some(writer));
         }
     }
     Ok(None)

@@ -7,8 +7,11 @@ use std::time::{Duration, Instant};
 
 use flow_state::{Result, clock};
 use futures::StreamExt;
+use futures::future::try_join_all;
 use futures::stream::{self, BoxStream};
 use thalweg_client::{Client, Fetched, Fetcher, FetcherConfig, OffsetAt, TopicPartition};
+use thalweg_wire::messages::MetadataRequest;
+use thalweg_wire::messages::metadata_request::MetadataRequestTopic;
 
 use super::lock;
 
@@ -29,6 +32,13 @@ pub struct Extent {
     pub topic_id: String,
     /// The offsets of each partition.
     pub ranges: BTreeMap<i32, Range<i64>>,
+}
+
+impl Extent {
+    /// Whether no partition has ever had a committed record.
+    pub fn is_blank(&self) -> bool {
+        self.ranges.values().all(|it| it.end == 0)
+    }
 }
 
 /// The id of a topic, a partition of it, and the offset from which it was fetched.
@@ -126,6 +136,34 @@ impl Records {
             }
         }
         Ok(extent)
+    }
+
+    /// Whether the leaders have the topic with the id of an extent that they have just given. Offsets are
+    /// requested by name, so the id of a broker that lags can come with the offsets of a later topic.
+    pub async fn leaders_confirm(&self, extent: &Extent) -> Result<bool> {
+        if extent.ranges.is_empty() {
+            return Ok(true);
+        }
+        let request = &MetadataRequest {
+            topics: Some(vec![MetadataRequestTopic {
+                name: Some((*extent.topic).into()),
+                ..MetadataRequestTopic::default()
+            }]),
+            allow_auto_topic_creation: false,
+            ..MetadataRequest::default()
+        };
+        let confirms = |leader| async move {
+            let response = self.client.broker(leader).await?.send(request).await?;
+            // Apache Kafka before 2.8 has no ids.
+            Ok(response.topics.iter().any(|it| {
+                it.error_code == 0
+                    && (it.topic_id.is_nil() || it.topic_id.to_string() == extent.topic_id)
+            }))
+        };
+        let partitions = Vec::from_iter(extent.ranges.keys().copied());
+        let leaders = self.client.by_leader(&extent.topic, &partitions).await?;
+        let answers: Result<Vec<bool>> = try_join_all(leaders.into_keys().map(confirms)).await;
+        Ok(!answers?.contains(&false))
     }
 
     /// Chunks of one partition after another. Their batches may reach beyond their two positions.

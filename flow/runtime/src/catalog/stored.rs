@@ -8,8 +8,8 @@ use flow_kafka::table as kafka;
 use flow_state::names::pool;
 use flow_state::{Result, clock};
 use serde::{Deserialize, Serialize};
-use thalweg_client::Client;
 use thalweg_client::tables::{COMPACTED, DEFINITION, STATE};
+use thalweg_client::{Client, Pool};
 
 use crate::state::tables::{PublishedTable, PublishedTables};
 
@@ -33,8 +33,12 @@ pub struct Writer {
 impl Writer {
     /// Names a job of this process's pool.
     pub fn of(job: &str) -> Self {
+        Self::in_pool(pool(), job)
+    }
+
+    pub(crate) fn in_pool(pool: &Pool, job: &str) -> Self {
         Self {
-            pool: pool().to_string(),
+            pool: pool.to_string(),
             job: job.to_owned(),
         }
     }

@@ -38,7 +38,13 @@ impl PendingReset {
         if !exists(client, job).await? {
             return Ok(None);
         }
-        CompactedMap::read(client, partition(job)).await?.get(KEY)
+        Self::read_topic(client, &reset_topic(job)).await
+    }
+
+    /// Reads the record in a topic, which may belong to any pool.
+    pub(crate) async fn read_topic(client: &Arc<Client>, topic: &str) -> Result<Option<Self>> {
+        let partition = TopicPartition::new(topic, 0);
+        CompactedMap::read(client, partition).await?.get(KEY)
     }
 
     pub(crate) async fn store(&self, client: &Arc<Client>, job: &str) -> Result<()> {

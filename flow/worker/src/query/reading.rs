@@ -5,7 +5,7 @@
 //! offsets for all others, so the states must be the same before and after it has looked them up.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use flow_kafka::reconcile::Removals;
 use flow_query::{Error, Result};
@@ -20,6 +20,8 @@ use super::notices::{Defects, Reported, states_after_backfill};
 
 /// The offsets are looked up at most this often while the states keep changing, or compaction passes them.
 pub(super) const ATTEMPTS_MAX: usize = 5;
+/// The pause between those attempts while the brokers have different topics of one name.
+const LAG_PAUSE: Duration = Duration::from_millis(100);
 
 /// Where the partitions of a topic end for a query.
 #[derive(Clone, Copy)]
@@ -46,6 +48,8 @@ pub(super) struct Reading {
     pub(super) told: Option<Result<Arc<TableStates>, String>>,
     /// Stands in for those states if the topic has none.
     pub(super) reported: OnceLock<Reported>,
+    /// The records that a topic without a state had when the query found it.
+    pub(super) found: OnceLock<Extent>,
     findings: Arc<Findings>,
     /// It is set if the query needs the topic's first records, and has no notice of their loss.
     pub(super) expects_no_loss: OnceLock<()>,
@@ -67,6 +71,7 @@ impl Reading {
             topic: topic.to_owned(),
             told,
             reported: OnceLock::new(),
+            found: OnceLock::new(),
             findings: Arc::clone(findings),
             expects_no_loss: OnceLock::new(),
             committer: OnceLock::new(),
@@ -145,11 +150,24 @@ impl Reading {
         let mut before = Arc::clone(told);
         for _ in 0..ATTEMPTS_MAX {
             let extent = self.look_up(end).await;
-            let now = TableStates::read(client, topic).await?;
+            let is_of_one_topic = async {
+                match &extent {
+                    Ok(extent) => self.records.leaders_confirm(extent).await.unwrap_or(false),
+                    Err(_) => true,
+                }
+            };
+            let (now, is_of_one_topic) =
+                tokio::join!(TableStates::read(client, topic), is_of_one_topic);
+            let now = now?;
+            if extent.as_ref().is_ok_and(|it| self.was_swapped(it)) {
+                break;
+            }
             if let Some(reported) = self.reported.get()
                 && reported.has_worsened().await
             {
                 break;
+            } else if !is_of_one_topic {
+                tokio::time::sleep(LAG_PAUSE).await;
             } else if now == *before || (is_incomplete && !needs_new_query(&now)) {
                 return extent;
             }
@@ -159,6 +177,13 @@ impl Reading {
             }
         }
         Err(self.outdated())
+    }
+
+    /// Whether the topic is no longer the one that the query has found. Its successor may lack its rows yet.
+    fn was_swapped(&self, now: &Extent) -> bool {
+        self.found.get().is_some_and(|found| {
+            found.topic_id != now.topic_id || (now.is_blank() && !found.is_blank())
+        })
     }
 
     async fn look_up(&self, end: End) -> Result<Extent> {

@@ -30,7 +30,7 @@ pub(super) async fn may_be_unfilled(reading: &Reading) -> bool {
                 .await;
             extent
                 .ok()
-                .is_none_or(|it| it.ranges.values().all(|it| it.end == 0))
+                .is_none_or(|it| reading.found.get_or_init(|| it).is_blank())
         }
     }
 }
@@ -60,16 +60,20 @@ impl SwapWatch {
         // Every reader gets the state, while the record of the swap needs a right in the job's pool.
         let state = reading.and_then(|it| it.states()?.states.get(&it.topic));
         let job = match state.filter(|it| it.is_unfilled && it.activity != Activity::Retired) {
-            Some(state) => Some(state.writer.job.clone()),
+            Some(state) => Some(state.writer.clone()),
             None => renewing_job(client, table).await?,
         };
         let Some(job) = job else {
             return Ok(!std::mem::replace(&mut self.was_clear, true));
         };
         if self.started.elapsed() > WAIT_MAX {
+            let advice = match job.is_local() {
+                true => format!("`{} describe {}` shows why", program(), job.job),
+                false if job.is_hidden() => "the status of its job shows why".to_owned(),
+                false => format!("the status of {job} shows why"),
+            };
             return Err(Error::unreadable(format!(
-                "table `{table}` is being replaced, and does not have its new rows yet; `{} describe {job}` shows why",
-                program()
+                "table `{table}` is being replaced, and does not have its new rows yet; {advice}"
             )));
         }
         self.was_clear = false;

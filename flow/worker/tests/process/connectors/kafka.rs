@@ -81,3 +81,55 @@ fn records_go_to_kafka_and_back_exactly_once_and_unchanged() {
     rig.spawn("loop")
         .fails_with("would copy topic 'back' into itself");
 }
+
+#[cfg(feature = "query")]
+#[test]
+fn a_query_of_another_pool_waits_while_kafka_has_the_empty_topic_of_a_replaced_view() {
+    use super::gate::Gate;
+    use crate::harness::{Process, Workspace};
+
+    let kafka = Broker::start_from(Some(installed("kafka-jars/*").into()), "");
+    let ((_registry, http), workspace) = (crate::registry::start(""), Workspace::new(""));
+    // The job registers the new columns between creating its topic and filling it.
+    let gate = Gate::before(
+        http.rsplit(':').next().unwrap().parse().unwrap(),
+        "held_column",
+    );
+    for (name, address) in [
+        ("default", format!("127.0.0.1:{}", gate.port)),
+        ("other", http),
+    ] {
+        let servers = &kafka.address;
+        let lines = format!("bootstrap.servers={servers}\nschema.registry.url=http://{address}");
+        workspace.write(name, lines);
+    }
+    let sql = |pool: &str, statements: &str| {
+        let arguments = format!("sql --pool {pool} --command-config {pool} -o csv -e");
+        Process::spawn(workspace.command(&arguments).arg(statements))
+    };
+    let worker = workspace.flow("worker --command-config default");
+    wait_until("the worker is ready", || {
+        worker.stderr().contains("is ready")
+    });
+    let create = "CREATE TABLE t (k INT); INSERT INTO t VALUES (1), (1), (2);
+        CREATE MATERIALIZED VIEW v AS SELECT k, count(*) AS n FROM t GROUP BY k";
+    sql("default", create).succeeds();
+    let topic_id = || {
+        let found = kafka.runtime.block_on(kafka.client.find_topic("v"));
+        found.unwrap().unwrap().id
+    };
+    let first = topic_id();
+
+    let replace = "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT k AS held_column FROM t";
+    let statement = sql("default", replace);
+    gate.wait();
+    assert_ne!(topic_id(), first);
+    let query = sql("other", "SELECT count(*) AS n FROM v");
+    // Unless it waits, it ends before these, which start later.
+    for _ in 0..2 {
+        sql("other", "SELECT count(*) FROM t").succeeds();
+    }
+    gate.open();
+    assert_eq!(query.succeeds(), "n\n3\n");
+    statement.succeeds();
+}

@@ -1,6 +1,7 @@
 //! A replacement that needs a new topic is computed first, and swapped afterwards.
 
 use super::{Cluster, PAYMENTS, REVENUE};
+use crate::broker::Broker;
 use crate::connectors::gate::Gate;
 use crate::harness::{Process, wait_until, watch_until};
 
@@ -186,6 +187,88 @@ fn a_query_of_any_pool_waits_while_the_new_topic_is_empty() {
     assert_eq!(query.succeeds(), "3\n");
     assert_eq!(other.succeeds(), "n\n3\n");
     statement.succeeds();
+}
+
+#[test]
+fn the_next_worker_fills_the_topic_after_a_kill_just_after_the_swap() {
+    let (mut cluster, gate, statement) = held_replacement("cents");
+    cluster.worker.signal("KILL");
+    cluster.worker.exit_code();
+    drop(statement);
+    gate.open();
+    let query = cluster.shell("SELECT sum(held_column) AS n FROM revenue");
+    let cluster = Cluster::with_worker(cluster.broker, cluster.workspace, cluster.http);
+    assert_eq!(query.succeeds(), "n\n1000\n");
+    cluster
+        .psql("INSERT INTO payments VALUES ('south', 1)")
+        .succeeds();
+    cluster.equals("revenue", "SELECT cents AS held_column FROM payments");
+    cluster.psql("DROP MATERIALIZED VIEW revenue").succeeds();
+    assert!(!cluster.has_topic("revenue"));
+}
+
+#[test]
+fn a_node_that_has_missed_the_swap_does_not_show_an_empty_table() {
+    // Two clusters stand for two nodes. One has the old view, and names the other as its leader.
+    let mut lagging = Cluster::start("");
+    lagging
+        .psql(&format!("{PAYMENTS}; CREATE MATERIALIZED VIEW {REVENUE}"))
+        .succeeds();
+    lagging.becomes("SELECT count(*) FROM revenue", "2\n");
+    lagging.worker.signal("TERM");
+    lagging.worker.exit_code();
+    let leader = Broker::start();
+    leader.create("revenue", 1);
+    leader.create("_flow-revenue-changelog", 1);
+    for name in ["tables", "jobs", "status"] {
+        lagging.broker.delete(&format!("_flow-{name}"));
+    }
+    lagging.broker.set(&format!(
+        "advertised.listeners=PLAINTEXT://{},SASL_PLAINTEXT://{}",
+        leader.address, leader.sasl_address
+    ));
+    lagging.broker.restart();
+    lagging
+        .shell("SELECT count(*) FROM revenue")
+        .fails_with("repeat the query");
+}
+
+#[test]
+fn a_user_who_may_not_write_a_view_resets_it_in_two_steps() {
+    let cluster = Cluster::start(
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ANONYMOUS",
+    );
+    for acl in [
+        "allow alice all --topic *",
+        "allow alice all --group *",
+        "allow alice all --transactional-id *",
+        "deny alice write --topic revenue",
+    ] {
+        cluster.broker.admin(&format!("acl {acl}"));
+    }
+    cluster
+        .psql(&format!("{PAYMENTS}; CREATE MATERIALIZED VIEW {REVENUE}"))
+        .succeeds();
+    let first = cluster.topic_id("revenue");
+    cluster.workspace.write(
+        "alice",
+        r#"security.protocol=SASL_PLAINTEXT
+        sasl.mechanism=PLAIN
+        sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="secret";"#,
+    );
+    cluster.workspace.write(
+        "revenue.sql",
+        format!("CREATE MATERIALIZED VIEW revenue AS {BY_CENTS}"),
+    );
+    let reset = format!(
+        "deploy revenue.sql --reset --yes --command-config alice -b {}",
+        cluster.broker.sasl_address
+    );
+    cluster.workspace.flow(&reset).succeeds();
+    assert_ne!(cluster.topic_id("revenue"), first);
+    cluster.equals("revenue", BY_CENTS);
+    cluster.psql("DROP MATERIALIZED VIEW revenue").succeeds();
+    assert!(!cluster.has_topic("revenue"));
 }
 
 #[test]
