@@ -115,15 +115,6 @@ impl<'a> TopicSink<'a> {
             .is_some_and(TableWriter::is_truncated)
     }
 
-    /// Makes room for more rows in the same commit. Returns false for change events, which can need
-    /// their staged rows.
-    pub(crate) fn spill(&mut self) -> Result<bool> {
-        match (&self.stored, &mut self.target.writer) {
-            (Some(_), Some(writer)) => writer.spill().map(|_| true),
-            _ => Ok(false),
-        }
-    }
-
     /// Gives the table the types that its view has now, unless Iceberg can widen it to those. `is_whole`
     /// says whether the topic still has all rows.
     pub(crate) async fn follow_types(&mut self, is_whole: bool) -> Result<()> {

@@ -379,8 +379,12 @@ impl Drain<'_, '_> {
                 output: 0,
             };
             let is_full = self.sink.writer().is_some_and(|writer| writer.is_full());
-            if is_full && self.refill_ends.is_some() && !self.sink.spill()? {
-                self.refill_ends = None;
+            // Rows without a key are in a temporary file already, which grows until the refill ends.
+            if is_full
+                && self.refill_ends.is_some()
+                && let Some(writer) = self.sink.writer()
+            {
+                writer.spill()?;
             }
             if is_full || self.newly_set_aside >= SET_ASIDE_MAX {
                 self.staged.insert(partition, place.offset);

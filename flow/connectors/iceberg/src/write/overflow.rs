@@ -1,7 +1,7 @@
 //! The staged changes of a commit that is larger than the memory, in a temporary database on disk.
 
 use flow_connector_api::{Error, Result};
-use rusqlite::Connection;
+use rusqlite::{Connection, OptionalExtension};
 
 /// The last encoded row of each key; none for a deletion.
 pub(super) struct Overflow(Connection);
@@ -25,6 +25,16 @@ impl Overflow {
         replace
             .and_then(|mut it| it.execute((key, row)))
             .map(drop)
+            .map_err(unavailable)
+    }
+
+    /// Returns the change of a key, if it has one.
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Option<Vec<u8>>>> {
+        let select = self
+            .0
+            .prepare_cached("SELECT value FROM changes WHERE key = ?");
+        select
+            .and_then(|mut it| it.query_row([key], |row| row.get(0)).optional())
             .map_err(unavailable)
     }
 

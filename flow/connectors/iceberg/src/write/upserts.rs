@@ -95,7 +95,7 @@ impl Upserts {
         (self.changes, self.overflow, self.bytes) = (BTreeMap::new(), None, 0);
     }
 
-    /// Moves the staged changes to the disk. A writer that does so must not [patch](Self::patch).
+    /// Moves the staged changes to the disk. None of them may inherit from a stored row.
     pub(super) fn spill(&mut self) -> Result<()> {
         let overflow = match &mut self.overflow {
             Some(overflow) => overflow,
@@ -170,7 +170,17 @@ impl Upserts {
         unchanged: &[usize],
         keeps_stored_rows: bool,
     ) -> Result<()> {
-        let inherited = match self.changes.get(&old_key) {
+        let spilled = match &self.overflow {
+            Some(overflow) if !self.changes.contains_key(&old_key) => overflow.get(&old_key)?,
+            Some(_) | None => None,
+        };
+        let spilled = spilled.map(|row| {
+            row.map(|encoded| NewRow {
+                encoded: encoded.into(),
+                inherited: None,
+            })
+        });
+        let inherited = match self.changes.get(&old_key).or(spilled.as_ref()) {
             Some(Some(staged)) => {
                 let values = staged.values(row.len());
                 unchanged

@@ -3,6 +3,7 @@
 use super::{catalog, send, sink_file};
 use crate::connectors::cdc_copies::Shop;
 use crate::connectors::held_tables::{Target, cross};
+use crate::connectors::postgres::Postgres;
 use crate::connectors::rig::Rig;
 use crate::harness::{Process, Workspace, wait_until};
 use crate::iceberg::scripts::Scripts;
@@ -119,6 +120,33 @@ fn a_retyped_column_and_its_rows_come_in_one_commit() {
     }
 }
 
+/// Returns the number of rows in each snapshot of table `t`, and the present type of a column.
+fn history(rig: &Rig, column: &str) -> Option<(Vec<usize>, serde_json::Value)> {
+    let folder = rig.workspace.path("lake/db/t/metadata");
+    let version = std::fs::read_to_string(folder.join("version-hint.text")).ok()?;
+    let text = std::fs::read(folder.join(format!("v{}.metadata.json", version.trim()))).ok()?;
+    let table: serde_json::Value = serde_json::from_slice(&text).ok()?;
+    let mut snapshots = table["snapshots"].as_array()?.clone();
+    snapshots.sort_by_key(|it| it["sequence-number"].as_i64());
+    let counts = Vec::from_iter(snapshots.iter().map(|it| {
+        let total = |key: &str| {
+            it["summary"][key]
+                .as_str()
+                .unwrap()
+                .parse::<usize>()
+                .unwrap()
+        };
+        total("total-records") - total("total-position-deletes")
+    }));
+    let mut schemas = table["schemas"].as_array()?.iter();
+    let schema = schemas.find(|it| it["schema-id"] == table["current-schema-id"])?;
+    let mut columns = schema["fields"].as_array()?.iter();
+    Some((
+        counts,
+        columns.find(|it| it["name"] == column)?["type"].clone(),
+    ))
+}
+
 #[test]
 fn a_table_that_is_written_again_has_all_rows_in_each_snapshot() {
     const ROWS: usize = 3000;
@@ -131,32 +159,7 @@ fn a_table_that_is_written_again_has_all_rows_in_each_snapshot() {
     let rows = Vec::from_iter(rows.iter().map(String::as_str));
     rig.broker.produce("ids", &rows);
     sink_file(rig, catalog(rig), ["t", "v"], "", "format: avro");
-    // The number of rows in each snapshot, and the present type of the column `n`.
-    let look = || {
-        let folder = rig.workspace.path("lake/db/t/metadata");
-        let version = std::fs::read_to_string(folder.join("version-hint.text")).ok()?;
-        let text = std::fs::read(folder.join(format!("v{}.metadata.json", version.trim()))).ok()?;
-        let table: serde_json::Value = serde_json::from_slice(&text).ok()?;
-        let mut snapshots = table["snapshots"].as_array()?.clone();
-        snapshots.sort_by_key(|it| it["sequence-number"].as_i64());
-        let counts = Vec::from_iter(snapshots.iter().map(|it| {
-            let total = |key: &str| {
-                it["summary"][key]
-                    .as_str()
-                    .unwrap()
-                    .parse::<usize>()
-                    .unwrap()
-            };
-            total("total-records") - total("total-position-deletes")
-        }));
-        let mut schemas = table["schemas"].as_array()?.iter();
-        let schema = schemas.find(|it| it["schema-id"] == table["current-schema-id"])?;
-        let mut columns = schema["fields"].as_array()?.iter();
-        Some((
-            counts,
-            columns.find(|it| it["name"] == "n")?["type"].clone(),
-        ))
-    };
+    let look = || history(rig, "n");
 
     // The second version keeps the topic, and the third gets a new one.
     let mut sink = None;
@@ -177,6 +180,61 @@ fn a_table_that_is_written_again_has_all_rows_in_each_snapshot() {
     let mut later = counts.iter().skip_while(|it| **it < ROWS);
     assert!(later.all(|it| *it == ROWS), "{counts:?}");
     shows(rig, "SELECT DISTINCT n FROM t", &["1"]);
+}
+
+#[test]
+fn a_captured_table_beyond_the_memory_replaces_its_earlier_rows_in_one_commit() {
+    // A sink with 16 MiB stages 2 MiB of rows. The WAL lacks `large` unless an update changes it.
+    let server = Postgres::start(
+        "CREATE TABLE wide (id int PRIMARY KEY, n int, large text);
+        ALTER TABLE wide ALTER large SET STORAGE EXTERNAL;
+        INSERT INTO wide SELECT id, 0, repeat('x', 20000) FROM generate_series(1, 300) id",
+    );
+    let rig = &Rig::new();
+    let source = format!(
+        "postgres: {{url: '{}', tables: [wide]}}",
+        server.url("postgres")
+    );
+    rig.file("source", ["postgres-source", "wide"], "", &source);
+    sink_file(
+        rig,
+        catalog(rig),
+        ["t", "wide"],
+        "",
+        "format: debezium-json",
+    );
+    let has_rows = |rows: usize| {
+        wait_until(&format!("the table has {rows} rows"), || {
+            history(rig, "id").is_some_and(|(counts, _)| counts.last() == Some(&rows))
+        });
+    };
+    let source = rig.run("source");
+    rig.values("wide", 300);
+    let sink = rig.flow("run t.yaml --memory 16MB");
+    has_rows(300);
+    sink.stops();
+    source.stops();
+    let earlier = history(rig, "id").unwrap().0.len();
+    assert!(earlier > 1, "the rows must exceed the memory");
+
+    rig.broker.delete("wide");
+    server.sql("DELETE FROM wide WHERE id = 300");
+    let _source = rig.flow("run source.yaml --reset");
+    rig.values("wide", 299);
+    // These rows have left the memory when the sink reads their changes.
+    server.sql("DELETE FROM wide WHERE id = 3; UPDATE wide SET id = 400 WHERE id = 2; UPDATE wide SET n = 7 WHERE id = 1");
+    wait_until("the topic has the changes", || {
+        let values = rig.broker.values("wide");
+        values.iter().any(|it| it.contains(r#""n":7"#))
+    });
+    let _sink = rig.flow("run t.yaml --memory 16MB");
+    has_rows(298);
+    assert_eq!(history(rig, "id").unwrap().0[earlier..], [298]);
+    shows(
+        rig,
+        "SELECT DISTINCT n, CHAR_LENGTH(`large`) FROM t",
+        &["0, 20000", "7, 20000"],
+    );
 }
 
 /// The tables of a catalog.
