@@ -11,6 +11,7 @@ mod origin;
 mod plan;
 mod registered;
 mod replacement;
+mod retyped;
 mod scalar;
 mod shortcut;
 mod sink;

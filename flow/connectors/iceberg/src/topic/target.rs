@@ -5,6 +5,7 @@ use std::sync::Arc;
 use flow_connector_api::{Error, Record, Result};
 use flow_kafka::reconcile::TruncationOrder;
 use flow_model::Value;
+use flow_state::quoting;
 use flow_transforms::json::{self, Members};
 use iceberg::spec::{NestedFieldRef, PrimitiveType, Schema, Type};
 
@@ -13,6 +14,7 @@ use super::input::{Input, JsonRow, TypedRow, parse_json};
 use super::json::{read_column, read_row};
 use super::plan::Plan;
 use super::replacement::{replace_columns, replace_earlier_rows};
+use super::retyped::{check_unchanged, may_change_values};
 use crate::catalog::Catalog;
 use crate::commit::has_other_writers;
 use crate::schema::{columns_of, evolve, list_of, new_schema, optional, struct_of};
@@ -45,6 +47,8 @@ pub(super) struct Target {
     pub(super) order: TruncationOrder,
     /// The first column of the latest description that the table has followed.
     described: Option<NestedFieldRef>,
+    /// Whether the table can change values of that description, so that each row needs a check.
+    may_change_values: bool,
 }
 
 fn origin_column() -> NestedFieldRef {
@@ -95,6 +99,7 @@ impl Target {
             arrival: None,
             order: TruncationOrder::default(),
             described: None,
+            may_change_values: false,
         })
     }
 
@@ -170,7 +175,12 @@ impl Target {
                     .as_ref()
                     .map(|it| it.schema().as_struct().fields());
                 match columns.map(|columns| read_row(&row.members, columns, row.encoding)) {
-                    Some(Ok(values)) if !self.is_outgrown_by(row.described) => Ok(values),
+                    Some(Ok(values)) if !self.is_outgrown_by(row.described) => {
+                        if self.may_change_values {
+                            Box::pin(self.check_source_types(row)).await?;
+                        }
+                        Ok(values)
+                    }
                     _ => Box::pin(self.grow_for_json(row, later)).await,
                 }
             }
@@ -198,23 +208,37 @@ impl Target {
                 && self.plan.declared.iter().all(|it| it.name != column.name)
         });
         self.described = (!is_outgrown).then(|| Arc::clone(first));
+        self.may_change_values = described.iter().any(|new| {
+            let mut columns = self.columns().iter();
+            columns.any(|it| it.name == new.name && self.may_change(it, new))
+        });
         is_outgrown
     }
 
-    /// Fails if a value does not fit because its column has another type in the source. Skipping
-    /// such records would lose every later change.
+    /// A type in `columns` is the user's choice.
+    fn may_change(&self, column: &NestedFieldRef, described: &NestedFieldRef) -> bool {
+        may_change_values(column, described)
+            && self.plan.declared.iter().all(|it| it.name != column.name)
+    }
+
+    /// Fails if a value does not fit, or would change, because its column has another type in the source.
+    /// Skipping such records would lose every later change.
     async fn check_source_types(&self, row: &JsonRow<'_>) -> Result<()> {
         for column in self.columns() {
             if let Some(described) = row.described.iter().find(|it| it.name == column.name)
                 && described.field_type.to_string() != column.field_type.to_string()
                 && !widens(&column.field_type, &described.field_type)
                 && let Some(json) = row.members.get(&column.name)
-                && let Err(cause) = read_column(json, column, row.encoding)
+                && let Err(cause) = match self.may_change(column, described) {
+                    true => check_unchanged(json, column, described, row.encoding),
+                    false => read_column(json, column, row.encoding).map(drop),
+                }
             {
                 if self.arrival.is_some_and(|it| it.is_recalled) {
                     return Err(Error::Rejected(cause));
                 }
                 Box::pin(self.rescale(column, &described.field_type)).await?;
+                let cause = quoting::mark(&cause);
                 return Err(format!(
                     "{cause}; it is {} in the source now, and Iceberg cannot make that change: declare a type \
                      for all its values in `columns`, drop table {}, and use --reset; if retention has removed rows from \

@@ -8,6 +8,7 @@ use super::gaps::PLAIN;
 use super::{catalog, sink_file};
 use crate::broker::{batches, record};
 use crate::connectors::rig::Rig;
+use crate::harness::wait_until;
 use crate::iceberg::catalogs::{ident, open};
 use crate::iceberg::lake::Lake;
 use crate::iceberg::scripts::Scripts;
@@ -94,6 +95,37 @@ fn new_columns_get_their_types_and_older_ones_keep_theirs() {
         scripts.rows("SELECT due FROM t WHERE id > 2"),
         ["2026-03-01", "soon"]
     );
+}
+
+#[test]
+fn a_value_that_an_earlier_type_would_change_stops_the_sink_and_stays_out_of_its_status() {
+    // Each case has the two types, a value that both hold, and one that only the later does.
+    for (old, new, fitting, changed) in [
+        ("int", "string", "1234", "04111"),
+        ("decimal(6,2)", "string", "1.5", "4111e-2"),
+        ("float", "decimal(12,2)", "0.10", "4111222.33"),
+    ] {
+        let rig = Rig::new();
+        let write = |kind: &str, id: i32, x: &str| {
+            let types = json!({"id": "int", "x": kind});
+            send(&rig, Some(&types), &json!({"id": id, "x": x}));
+        };
+        write(old, 1, fitting);
+        write(new, 2, fitting);
+        sink_file(&rig, catalog(&rig), ["t", "in"], "", PLAIN);
+        rig.drain("t", 2);
+
+        write(new, 3, fitting);
+        write(new, 4, changed);
+        rig.spawn("t").fails_with(changed);
+        let _worker = rig.flow("worker");
+        rig.flow("deploy t.yaml").succeeds();
+        wait_until("the status has the remedy", || {
+            let status = rig.flow("describe t").succeeds();
+            assert!(!status.contains(changed), "{status}");
+            status.contains("declare a type for all")
+        });
+    }
 }
 
 #[test]
