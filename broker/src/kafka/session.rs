@@ -241,7 +241,8 @@ impl Session {
     /// a time, so each sees the effects of the earlier ones, and pipelining clients rely on that.
     /// Only Produce starts before earlier requests finish: its order is fixed at dispatch, and
     /// neither another Produce nor a Fetch, which changes nothing, can observe the overlap. A
-    /// Produce that waits for a transaction coordinator has no fixed order yet.
+    /// Produce that waits for a transaction coordinator has no fixed order yet. One with `acks=0` is
+    /// finished before its records are committed.
     ///
     /// Produce also waits for the disk, in the stage's queue.
     fn must_wait(&mut self, api: Option<ApiKey>) -> bool {

@@ -13,6 +13,7 @@ use crate::chains;
 use crate::commands::cli;
 use crate::harness::{Broker, batch, env_number, eventually, fetch_request, produce_request};
 use crate::metrics::{ANY_PORT, MetricsPage};
+use crate::transactions::producer::{Producer, TXN_V2};
 use crate::views::create_view;
 
 fn scale() -> u64 {
@@ -101,6 +102,74 @@ fn slow_consumers_stay_within_the_limit() {
             assert!(records.unwrap().len() > value.len());
         }
     }
+}
+
+#[test]
+fn consumers_of_a_table_with_aborted_records_stay_within_the_limit() {
+    const TABLE: i8 = 84;
+    let data = tempfile::tempdir().unwrap();
+    let mut broker = start(data.path());
+    let mut client = broker.connect();
+    client.create_topic("t").unwrap();
+    let definition = r#"{"table":{"own_topic_id":"x"}}"#;
+    assert_eq!(client.set_config(TABLE, "t", "definition", definition), 0);
+    let mut producer = Producer::new(broker.connect(), "worker", TXN_V2);
+    assert_eq!(producer.init().unwrap(), 0);
+    let mut committed = Vec::new();
+    for is_committed in [false, true, true, false, false, true, false, true] {
+        let value = "m".repeat(900_000);
+        let (error, offset) = producer.write("t", 0, &value).unwrap();
+        assert_eq!((error, producer.end(is_committed).unwrap()), (0, 0));
+        committed.extend(is_committed.then_some(offset));
+    }
+    let is_exact = |broker: &Broker| {
+        let records = broker.connect().read_all("t", 0).unwrap_or_default();
+        let rows = records.iter().filter(|(_, value)| value.len() == 900_000);
+        rows.map(|(offset, _)| offset).eq(&committed)
+    };
+    assert!(eventually(|| is_exact(&broker)));
+
+    // After a restart, the records are only in files.
+    assert!(broker.terminate().success());
+    let broker = start(data.path());
+    assert!(eventually(|| is_exact(&broker)));
+    let before = anonymous_mib(&broker);
+    let mut slow: Vec<_> = (0..60 * scale()).map(|_| broker.connect()).collect();
+    for client in &mut slow {
+        client.send(&fetch_request("t", 0, 0), 11).unwrap();
+    }
+    for client in &slow {
+        client.await_response().unwrap();
+    }
+    assert_within_limit(&broker, before);
+    for mut client in slow {
+        let response = client.receive_response::<FetchRequest>(11).unwrap();
+        let records = response.responses[0].partitions[0].records.as_ref();
+        assert_eq!(records.unwrap().len() / 900_000, committed.len());
+    }
+}
+
+#[test]
+fn stored_requests_behind_a_long_poll_stay_within_the_limit() {
+    const REQUESTS: i64 = 50;
+    let data = tempfile::tempdir().unwrap();
+    let broker = start(data.path());
+    cli(&broker, "topic create t --partitions 3");
+    cli(&broker, "topic create empty");
+    let request = to_all("t", 3, batch(&[vec![b'm'; 900_000]], None));
+    let mut client = broker.connect();
+    client.call(&request, 9).unwrap();
+    let before = anonymous_mib(&broker);
+
+    let mut poll = fetch_request("empty", 0, 0);
+    poll.max_wait_ms = 600_000;
+    client.send(&poll, 11).unwrap();
+    (0..REQUESTS).for_each(|_| client.send(&request, 9).unwrap());
+    let mut reader = broker.connect();
+    assert!(eventually(|| reader
+        .read_some("t", 2, REQUESTS)
+        .is_ok_and(|it| it.len() == 1)));
+    assert_within_limit(&broker, before);
 }
 
 #[test]

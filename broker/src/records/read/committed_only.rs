@@ -4,14 +4,14 @@
 //! clients default to `read_uncommitted`, and would get those rows twice.
 
 use std::cell::RefCell;
+use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use serde_json::Value;
-use thalweg_log::disk::RealDisk;
-use thalweg_log::{AbortedTxn, GroupId};
+use thalweg_log::AbortedTxn;
+use thalweg_log::disk::{DiskFile, RealDisk};
 use thalweg_metadata::record::{TableEntry, Text};
-use thalweg_model::batch::StoredBatch;
+use thalweg_model::batch::{BatchHeader, HEADER_BYTES};
 use thalweg_replica::{Isolation, Piece};
 use tokio::task::spawn_blocking;
 
@@ -19,7 +19,7 @@ use super::cursor::is_visible;
 use super::view::progress_marker;
 use super::{ReadError, Reader};
 use crate::cluster::TopicRoute;
-use crate::partition::scan::batches_of;
+use crate::partition::scan::ScanError;
 
 /// Whether a definition is that of a view, a table of `CREATE TABLE` or a captured table. The sink of a
 /// script that declares its connector stays an ordinary topic, as in Flink.
@@ -57,25 +57,72 @@ impl Reader {
         }
     }
 
-    /// Returns the batches of a read without those of `aborted` transactions. If none is left, a marker
-    /// takes the reader past them.
+    /// Cuts the batches of `aborted` transactions out of a verified read. Records in files stay there,
+    /// so this takes no memory. If no batch is left, a marker takes the reader past them.
     pub(crate) async fn without_aborted(
         &self,
-        group: GroupId,
         pieces: Vec<Piece<RealDisk>>,
-        aborted: &[AbortedTxn],
-    ) -> Result<Vec<Bytes>, ReadError> {
-        let batches = spawn_blocking(move || batches_of(pieces)).await;
-        let batches = batches
-            .map_err(|_panicked| ReadError::Thread)?
-            .inspect_err(|error| self.partitions.note_scan_error(group, error))?;
-        let is_kept = |it: &&StoredBatch| {
-            it.header().attributes.is_control() || is_visible(it.header(), aborted)
-        };
-        let mut kept = Vec::from_iter(batches.iter().filter(is_kept).map(|it| it.bytes().clone()));
-        if let Some(last) = batches.last().filter(|_| kept.is_empty()) {
-            kept.push(progress_marker(last.header().next_offset()));
-        }
-        Ok(kept)
+        aborted: Vec<AbortedTxn>,
+    ) -> Result<Vec<Piece<RealDisk>>, ReadError> {
+        let kept = spawn_blocking(move || cut_out(&pieces, &aborted)).await;
+        Ok(kept.map_err(|_panicked| ReadError::Thread)??)
     }
+}
+
+/// Blocks on the disk.
+fn cut_out(
+    pieces: &[Piece<RealDisk>],
+    aborted: &[AbortedTxn],
+) -> Result<Vec<Piece<RealDisk>>, ScanError> {
+    let (mut kept, mut next) = (Vec::new(), None);
+    for piece in pieces {
+        let length = match piece {
+            Piece::Bytes(bytes) => bytes.len(),
+            Piece::Extent(extent) => usize::try_from(extent.length).unwrap_or(usize::MAX),
+        };
+        let (mut kept_from, mut at) = (0, 0);
+        while at < length {
+            let header = header_at(piece, at)?;
+            let end = at + header.batch_bytes;
+            if end > length {
+                return Err(ScanError::Unreadable);
+            }
+            if !header.attributes.is_control() && !is_visible(&header, aborted) {
+                kept.extend(part(piece, kept_from..at));
+                kept_from = end;
+            }
+            (at, next) = (end, Some(header.next_offset()));
+        }
+        kept.extend(part(piece, kept_from..length));
+    }
+    if let Some(next) = next.filter(|_| kept.is_empty()) {
+        kept.push(Piece::Bytes(progress_marker(next)));
+    }
+    Ok(kept)
+}
+
+fn header_at(piece: &Piece<RealDisk>, at: usize) -> Result<BatchHeader, ScanError> {
+    let header = match piece {
+        Piece::Bytes(bytes) => BatchHeader::decode(&bytes[at..]),
+        Piece::Extent(extent) => {
+            let mut bytes = [0; HEADER_BYTES];
+            (extent.file).read_exact_at(&mut bytes, extent.position + at as u64)?;
+            BatchHeader::decode(&bytes)
+        }
+    };
+    let header = header.filter(|it| it.base_offset >= 0 && it.last_offset_delta >= 0);
+    header.ok_or(ScanError::Unreadable)
+}
+
+/// Returns a range of a piece's bytes, unless it is empty.
+fn part(piece: &Piece<RealDisk>, range: Range<usize>) -> Option<Piece<RealDisk>> {
+    (!range.is_empty()).then(|| match piece {
+        Piece::Bytes(bytes) => Piece::Bytes(bytes.slice(range)),
+        Piece::Extent(extent) => {
+            let mut extent = extent.clone();
+            extent.position += range.start as u64;
+            extent.length = range.len() as u64;
+            Piece::Extent(extent)
+        }
+    })
 }

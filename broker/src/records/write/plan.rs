@@ -17,6 +17,9 @@ use super::{Rejection, WriteRequest, Writer, validate};
 use crate::cluster::TopicRoute;
 use crate::transform::topic::ProduceChain;
 
+/// A request up to this size may stay in memory for the sake of its topics' names.
+const PINNED_BYTES_MAX: usize = 4 << 10;
+
 /// The partition that a batch is produced to.
 #[derive(Clone, Copy)]
 pub(super) struct Destination<'a> {
@@ -199,8 +202,16 @@ impl Plan {
     }
 
     /// Cached batches keep the request's buffer alive. If they fill less than half of it, they are
-    /// copied out, so that they do not pin many times their size.
+    /// copied out, so that they do not pin many times their size. The topics' names would keep it until
+    /// the response is sent, which may wait behind a long poll.
     fn detach_from(&mut self, request_bytes: usize) {
+        if request_bytes > PINNED_BYTES_MAX {
+            for (topic, _) in &mut self.topics {
+                if let TopicRef::Name(name) = topic {
+                    *name = name.detached();
+                }
+            }
+        }
         let kept: usize = self.batches.iter().map(|(_, batch)| batch.len()).sum();
         if kept < request_bytes / 2 {
             self.batches

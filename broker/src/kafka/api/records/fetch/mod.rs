@@ -353,6 +353,9 @@ impl Fetch {
 
     /// Responds, after the work that cannot be done at once.
     async fn verify_and_finish(self, mut found: Vec<PartitionRead>) -> Outcome {
+        let pieces = found.iter().flat_map(|found| &found.partition.records);
+        let mut charge = self.kafka.network.response_charge();
+        charge.set(pieces.map(piece::memory).sum());
         if let Some(redirect) = await_leaders(&self.kafka, &self.moved_partitions(&found)).await {
             return redirect;
         }

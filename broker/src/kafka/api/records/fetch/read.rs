@@ -146,16 +146,13 @@ impl PartitionRead {
     pub(super) async fn prepare(&mut self, kafka: &KafkaApi) {
         self.apply_download_failure(kafka);
         self.verify(kafka).await;
-        let Some(group) = self.group.filter(|_| !self.withheld.is_empty()) else {
+        if self.withheld.is_empty() {
             return;
-        };
+        }
         let pieces = self.partition.records.drain(..).map(into_read).collect();
-        match kafka
-            .reader
-            .without_aborted(group, pieces, &self.withheld)
-            .await
-        {
-            Ok(kept) => self.partition.records = kept.into_iter().map(Piece::Bytes).collect(),
+        let aborted = std::mem::take(&mut self.withheld);
+        match kafka.reader.without_aborted(pieces, aborted).await {
+            Ok(kept) => self.partition.records = kept.into_iter().map(from_read).collect(),
             Err(error) => {
                 self.partition =
                     FetchedPartition::failed(self.partition.index, error.code().code());
