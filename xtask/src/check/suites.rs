@@ -76,7 +76,7 @@ const SUITES: &[Suite] = &[
         name: "kafka",
         is_basic: false,
         tests: "connectors::kafka::",
-        sample: "connectors::kafka::",
+        sample: "connectors::kafka::records_go_",
         paths: "./connectors/kafka.rs",
     },
     Suite {
