@@ -58,6 +58,8 @@ pub(super) struct Log {
     on_this_source: BTreeMap<String, bool>,
     /// The same for its last run on any source.
     on_any_source: BTreeMap<String, bool>,
+    /// For each test and step whose last run passed, the record of that run's source.
+    passed_on: BTreeMap<String, PathBuf>,
 }
 
 impl Log {
@@ -93,9 +95,17 @@ impl Log {
             path: folder.join(format!("{number:08}-{}-{source}", std::process::id())),
             on_this_source: BTreeMap::new(),
             on_any_source: BTreeMap::new(),
+            passed_on: BTreeMap::new(),
         };
-        for file in files {
-            for Entry { name, passed, .. } in read(&folder.join(&file))? {
+        for file in files.iter().filter(|it| !it.ends_with(".source")) {
+            let path = folder.join(file);
+            let is_kept = path.extension().is_some_and(|it| it == "log");
+            for Entry { name, passed, .. } in read(&path)? {
+                if !passed {
+                    log.passed_on.remove(&name);
+                } else if is_kept {
+                    log.passed_on.insert(name.clone(), source_record_of(&path));
+                }
                 if file.ends_with(&source) {
                     log.on_this_source.insert(name.clone(), passed);
                 }
@@ -109,6 +119,16 @@ impl Log {
     /// Whether a test or step passed, if it has run on this source.
     pub(super) fn earlier_result(&self, name: &str) -> Option<bool> {
         self.on_this_source.get(name).copied()
+    }
+
+    /// The file for the record of this run's source.
+    pub(super) fn source_record(&self) -> PathBuf {
+        source_record_of(&self.path)
+    }
+
+    /// The record of the source on which a test or step has passed, unless it has failed since.
+    pub(super) fn passed_on(&self, name: &str) -> Option<&Path> {
+        self.passed_on.get(name).map(PathBuf::as_path)
     }
 
     /// Whether a test or step failed when it last ran, on whatever source.
@@ -144,6 +164,10 @@ impl Log {
             self.path.with_extension("discarded"),
         )?)
     }
+}
+
+fn source_record_of(log: &Path) -> PathBuf {
+    log.with_extension("source")
 }
 
 fn read(path: &Path) -> Result<Vec<Entry>> {
@@ -204,5 +228,27 @@ mod tests {
         assert!(open(2).is_failing("program bad"));
         run_test(&open(2), "bad", "true");
         assert!(!open(3).is_failing("program bad"));
+    }
+
+    #[test]
+    fn a_pass_names_its_source_until_a_failure() {
+        let folder = tempfile::tempdir().unwrap();
+        let open = |digest| Log::open_in(folder.path(), digest).unwrap();
+        let (first, second, edited) = (open(1), open(2), open(3));
+        for name in ["once", "twice", "broken"] {
+            run_test(&first, name, "true");
+        }
+        run_test(&second, "twice", "true");
+        run_test(&second, "broken", "false");
+        run_test(&edited, "edited", "true");
+        edited.discard().unwrap();
+
+        let log = open(4);
+        let records = ["once", "twice", "broken", "edited"].map(|name| {
+            log.passed_on(&format!("program {name}"))
+                .map(Path::to_owned)
+        });
+        let (first, second) = (first.source_record(), second.source_record());
+        assert_eq!(records, [Some(first), Some(second), None, None]);
     }
 }

@@ -17,6 +17,8 @@ mod steps;
 mod suites;
 
 use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 
@@ -51,6 +53,8 @@ struct Run {
     log: Log,
     tests: OnceCell<Vec<Test>>,
     left_out: RefCell<Vec<String>>,
+    /// The change since each earlier run, by the record of its source.
+    changes: RefCell<BTreeMap<PathBuf, Change>>,
 }
 
 impl Run {
@@ -61,6 +65,18 @@ impl Run {
         }
         let tests = inventory::list()?;
         Ok(self.tests.get_or_init(|| tests))
+    }
+
+    /// Whether the change `selects` a test or step. If that has passed on a later source than CI, as
+    /// in the long tier, the change since then must select it too.
+    fn is_touched(&self, name: &str, selects: impl Fn(&Change) -> bool) -> bool {
+        selects(&self.change)
+            && self.log.passed_on(name).is_none_or(|record| {
+                let mut changes = self.changes.borrow_mut();
+                let change = (changes.entry(record.to_owned()))
+                    .or_insert_with(|| self.source.change_since(record));
+                change.is_none() || selects(change)
+            })
     }
 
     /// Adds a line to the summary's list of what did not run.
@@ -84,9 +100,11 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         source,
         tests: OnceCell::new(),
         left_out: RefCell::default(),
+        changes: RefCell::default(),
     };
+    run.source.record(&run.log.source_record())?;
     for (name, selects) in steps::SELECTED {
-        if mode == Mode::Changed && !selects(&run.change) && !run.log.is_failing(name) {
+        if mode == Mode::Changed && !run.is_touched(name, selects) && !run.log.is_failing(name) {
             steps.retain(|step| step.name != name);
         }
     }

@@ -25,13 +25,14 @@ pub(super) fn run(run: &Run, is_wanted: impl Fn(&Test) -> bool) -> Result<()> {
         Mode::Whole => {}
         Mode::Changed => {
             let reason = match run.change {
-                Some(_) => "the change does not touch them",
+                Some(_) => "no change has touched them since they passed",
                 None => "no source has passed on this machine, so the change is unknown",
             };
             // A test that has failed must not drop out of the rotating share before it is fixed.
             let failing = Vec::from_iter(tests.extract_if(.., |it| run.log.is_failing(&it.id())));
             let digest = run.source.digest();
-            for (kind, count) in keep_selected(&mut tests, &run.costly, &run.change, digest) {
+            let is_touched = |test: &Test| run.is_touched(&test.id(), |it| selects(it, test));
+            for (kind, count) in keep_selected(&mut tests, &run.costly, is_touched, digest) {
                 run.leave_out(format!("{count} {kind}: {reason}"));
             }
             tests.extend(failing);
@@ -54,12 +55,20 @@ pub(super) fn run(run: &Run, is_wanted: impl Fn(&Test) -> bool) -> Result<()> {
     Ok(())
 }
 
+/// Whether a change selects a costly test, or one of a suite.
+fn selects(change: &Change, test: &Test) -> bool {
+    match test.group {
+        Group::Suite(suite) => suite.selected_by(change).is_some(),
+        group => costly::is_selected(group, change),
+    }
+}
+
 /// Keeps what CI runs, and returns how many tests of each kind it has removed. The rotating share
 /// follows from the source's digest, so a second run cannot pass by choosing other tests.
 fn keep_selected(
     tests: &mut Vec<&Test>,
     costly: &CostlyTests,
-    change: &Change,
+    is_touched: impl Fn(&Test) -> bool,
     digest: u64,
 ) -> BTreeMap<String, usize> {
     let mut removed = BTreeMap::new();
@@ -67,11 +76,11 @@ fn keep_selected(
     tests.retain(|test| {
         let (is_selected, kind) = match test.group {
             Group::Suite(suite) => (
-                suite.always_runs(&test.name) || suite.selected_by(change).is_some(),
+                suite.always_runs(&test.name) || is_touched(test),
                 format!("tests of the suite {}", suite.name),
             ),
-            group if costly.contains(test) => (
-                costly::is_selected(group, change),
+            _ if costly.contains(test) => (
+                is_touched(test),
                 format!("costly tests of {}", test.program),
             ),
             Group::Quick | Group::Broker | Group::Worker | Group::Exhaustive | Group::Full(_) => {
@@ -95,7 +104,7 @@ mod tests {
 
     #[test]
     fn each_test_that_is_not_selected_has_one_turn() {
-        let always = ["recovery::a", "connectors::kafka::a"].map(str::to_owned);
+        let always = ["recovery::a", "connectors::kafka::records_go_a"].map(str::to_owned);
         let names = always
             .into_iter()
             .chain((0..17).map(|it| format!("iceberg::t{it}")))
@@ -118,7 +127,7 @@ mod tests {
             let mut runs: BTreeMap<&str, u64> = BTreeMap::new();
             for digest in 0..ROTATION {
                 let mut tests = all.iter().collect();
-                let removed = keep_selected(&mut tests, &costly, &change, digest);
+                let removed = keep_selected(&mut tests, &costly, |it| selects(&change, it), digest);
                 assert_eq!(removed.values().sum::<usize>() + tests.len(), all.len());
                 for test in tests {
                     *runs.entry(&test.name).or_default() += 1;

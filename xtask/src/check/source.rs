@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
@@ -51,10 +51,14 @@ impl Source {
     }
 
     pub(super) fn change(&self) -> Result<Change> {
+        Ok(self.change_since(&record_path()?))
+    }
+
+    /// Compares the source with one that [`Self::record`] has written, if that file exists.
+    pub(super) fn change_since(&self, record: &Path) -> Change {
         // A damaged record counts as empty, so that every file has changed.
-        let passed = fs::read(record_path()?).ok();
-        Ok(passed
-            .map(|json| self.difference(&Self(serde_json::from_slice(&json).unwrap_or_default()))))
+        let json = fs::read(record).ok()?;
+        Some(self.difference(&Self(serde_json::from_slice(&json).unwrap_or_default())))
     }
 
     fn difference(&self, other: &Self) -> BTreeSet<String> {
@@ -65,7 +69,11 @@ impl Source {
     }
 
     pub(super) fn record_as_passed(&self) -> Result<()> {
-        Ok(fs::write(record_path()?, serde_json::to_vec(&self.0)?)?)
+        self.record(&record_path()?)
+    }
+
+    pub(super) fn record(&self, path: &Path) -> Result<()> {
+        Ok(fs::write(path, serde_json::to_vec(&self.0)?)?)
     }
 }
 
