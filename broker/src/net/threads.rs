@@ -14,7 +14,7 @@ use tokio::task::LocalSet;
 
 use super::charge::{Charge, Total};
 use super::descriptors::threads_max;
-use super::relief::Relief;
+use super::relief::{Connections, Relief};
 use crate::limits::{COLD_READERS_MAX, NETWORK_THREADS_DEFAULT_MAX};
 use crate::metrics::Transfers;
 use crate::metrics::process::{scheduled_time, thread_cpu};
@@ -85,7 +85,9 @@ impl Threads {
             return self.choose();
         };
         let thread = self.all.first()?;
-        relief.admits(open, || thread.exact_cpu()).then_some(thread)
+        let moved = thread.connections();
+        let is_admitted = relief.admits(Connections { open, moved }, || thread.exact_cpu());
+        is_admitted.then_some(thread)
     }
 
     /// The thread with the fewest connections, among those that are always in use.
