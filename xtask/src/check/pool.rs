@@ -57,9 +57,10 @@ pub(super) fn run(run: &Run, is_wanted: impl Fn(&Test) -> bool) -> Result<()> {
 
 /// Whether a change selects a costly test, or one of a suite.
 fn selects(change: &Change, test: &Test) -> bool {
-    match test.group {
-        Group::Suite(suite) => suite.selected_by(change).is_some(),
-        group => costly::is_selected(group, change),
+    if let Group::Suite(suite) = test.group {
+        suite.selected_by(change).is_some()
+    } else {
+        costly::is_selected(test.group, change)
     }
 }
 
